@@ -99,7 +99,7 @@ class BatchTask(TypedTask):
             start += size
 
         def finish(results: Any) -> Outcome:
-            for member, result in zip(valid, _one_for_each(results, len(valid))):
+            for member, result in zip(valid, _one_for_each(results, len(valid)), strict=False):
                 self._end(member, result, limit)
             frames = b"".join(member.frames for member in members)
             if len(frames) > _MOST_BYTES:
@@ -126,7 +126,7 @@ class BatchTask(TypedTask):
         member.kwargs = {**self._signature.keyword_defaults, **kwargs}
 
     def _call_with_lists(self, members: list[_Member]) -> Any:
-        args = [list(column) for column in zip(*(member.args for member in members))]
+        args = [list(column) for column in zip(*(member.args for member in members), strict=False)]
         kwargs: dict[str, Any] = {
             name: [member.kwargs[name] for member in members] for name in members[0].kwargs
         }

@@ -12,7 +12,7 @@ import sys
 import weakref
 from contextlib import suppress
 from contextvars import Context, ContextVar
-from functools import lru_cache
+from functools import cache
 from importlib import import_module
 from typing import Any
 
@@ -92,7 +92,7 @@ def pass_on(*variables: ContextVar[Any]) -> None:
             _follow_spawns(package, variables)
 
 
-@lru_cache(maxsize=None)
+@cache
 def _follow_spawns(package: str, variables: tuple[ContextVar[Any], ...]) -> None:
     def inherit(greenlet: Any) -> None:
         if greenlet.gr_context is None:

@@ -136,7 +136,7 @@ class State:
         self._due = perf_counter() + INTERVAL
 
     def _restore_handlers(self) -> None:
-        for number, handler in zip(_SIGNALS, self._handlers):
+        for number, handler in zip(_SIGNALS, self._handlers, strict=False):
             if handler is not None and getsignal(number) != handler:  # None: not set by Python
                 signal.signal(number, handler)
 

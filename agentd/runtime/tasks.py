@@ -168,7 +168,7 @@ class Output(dict):  # type: ignore[type-arg]
 
 def context_of(call: dict[str, Any]) -> dict[str, Any]:
     """Return the context of a call; a SHORT_CALL replaces some values of its ROUTE."""
-    replaced = zip(("call_id", "run_id", "attempt", "parent"), call.get("short", ()))
+    replaced = zip(("call_id", "run_id", "attempt", "parent"), call.get("short", ()), strict=False)
     return {**(call.get("context") or {}), **dict(replaced)}
 
 

@@ -117,7 +117,7 @@ def _not_sent(paths: list[str], texts: list[str]) -> list[str]:
 
     return [
         path
-        for path, real in zip(paths, map(resolve, paths))
+        for path, real in zip(paths, map(resolve, paths), strict=False)
         if not (texts_after(real) or is_folder_sent(os.path.dirname(real)))
     ]
 

@@ -200,7 +200,9 @@ def _headers(message: Message) -> dict[str, Any]:
 
 
 def _field_headers(values: tuple[Any, ...]) -> dict[str, Any]:
-    headers = dict(compress(zip(_FIELDS, values, strict=True), map(ne, values, _DEFAULTS)))
+    headers = dict(
+        compress(zip(_FIELDS, values, strict=True), map(ne, values, _DEFAULTS, strict=False))
+    )
     for header in _NUMBERS:
         if not 0 <= headers.get(header, 0) <= MAX_NUMBER:
             raise Malformed(f"{_FIELDS[header].name} {headers[header]} cannot be sent")
@@ -259,7 +261,7 @@ def _read_short_strings(properties: Mapping[str, Any]) -> Sequence[Any]:
     except TypeError:  # not all are texts
         pass
 
-    texts = list(map(_read_text, _SHORT, values))
+    texts = list(map(_read_text, _SHORT, values, strict=False))
     for name, text in zip(_SHORT, texts, strict=True):
         if name != "reply_to":  # it is not stored
             _check_name(name, text)

@@ -17,7 +17,7 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from copy import copy
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, overload
 
 from flowctl.base.clock import within
 from flowctl.client.handles import Handle
@@ -217,7 +217,7 @@ class Pattern(PatternPart):
         return self.session
 
 
-Parts: TypeAlias = PatternPart | Iterable[PatternPart]
+type Parts = PatternPart | Iterable[PatternPart]
 
 
 @overload

@@ -14,7 +14,7 @@ all are `str`. Text from a user, a row or the broker gets its type where it is r
 Names of networks, processors and sockets contain neither dots nor slashes.
 """
 
-from typing import TYPE_CHECKING, NewType, TypeAlias, TypeGuard
+from typing import TYPE_CHECKING, NewType, TypeGuard
 
 SocketName = NewType("SocketName", str)
 """`processor.socket`. The call of a pattern, such as a pipeline, has only the processor."""
@@ -24,7 +24,7 @@ QueueName = NewType("QueueName", str)
 """`network.processor.socket`, or `network.name` of a plug; also the queues derived from these."""
 
 if TYPE_CHECKING:
-    SocketReference: TypeAlias = SocketName | Address
+    type SocketReference = SocketName | Address
     """A socket as a recipe names it: with the network only if that is another one."""
 else:
     SocketReference = str  # decoders and the declarations of recipe keys need a single type

@@ -160,7 +160,9 @@ def _faults(evidence: Evidence, running: Sequence[RunningCall], now: float) -> I
         is_busy = now - socket.last_end / 1e6 < QUIET or any(
             call.socket == name for call in running
         )
-        totals = map(_total_log_odds, _run_counts(socket.old), _run_counts(socket.new))
+        totals = map(
+            _total_log_odds, _run_counts(socket.old), _run_counts(socket.new), strict=False
+        )
         for measure, odds in zip((FIRST_ATTEMPTS, RUN_ATTEMPTS), totals, strict=True):
             if not is_busy and odds >= limit and _are_totals_complete(evidence, measure):
                 yield f"{name} {_difference(measure, socket.old, socket.new)}"

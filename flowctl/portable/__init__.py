@@ -9,7 +9,8 @@ such a processor, so every function that any released version of them calls must
 
 from __future__ import annotations
 
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
 from flowctl.portable import former_paths
 

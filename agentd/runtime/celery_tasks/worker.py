@@ -10,7 +10,7 @@ import logging
 import os
 import socket
 import sys
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any
 
@@ -50,7 +50,7 @@ class Worker(WorkController):  # type: ignore[misc]
         self._command = Command(WORKER, options)
         self.controller = self.consumer = self
         self.hostname = f"{setup['place']['processor']}@{socket.gethostname()}"
-        self.startup_time = datetime.now(timezone.utc)  # noqa: TID251 - for Celery's `info`
+        self.startup_time = datetime.now(UTC)  # noqa: TID251 - for Celery's `info`
         self._process_sender = self.hostname if celery.VERSION >= (5, 7) else None
         self._stderr = _Stderr()
         self._is_announced = False

@@ -68,7 +68,7 @@ def read_stream(stream: BinaryIO, name: str) -> str:
     return decode(content, name)
 
 
-def lines(stream: BinaryIO, name: str) -> Generator[str, None, None]:
+def lines(stream: BinaryIO, name: str) -> Generator[str]:
     """Yield the lines of a stream as they arrive, without line ends.
 
     Raises:

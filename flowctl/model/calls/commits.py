@@ -5,7 +5,7 @@
 
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from msgspec import UNSET, Struct, structs
 
@@ -33,7 +33,7 @@ class ScheduleToSave(Struct, frozen=True):
     keeps_pause: bool
 
 
-AppRequest: TypeAlias = "TagRequest | ScheduleToSave | ScheduleFilter"
+type AppRequest = TagRequest | ScheduleToSave | ScheduleFilter
 """A change that a function requests; the filter selects schedules to delete."""
 
 

@@ -272,7 +272,7 @@ class Tickets:
             for index, number in enumerate(leading):
                 parts[number].insert(0, branch(ticket, index, len(leading)))
 
-        return list(map(_with_tickets, messages, parts)) + omissions
+        return list(map(_with_tickets, messages, parts, strict=False)) + omissions
 
     def _omits_argument(
         self, join: str, sent: Sequence[Outgoing], unused: Sequence[QueueName]

@@ -14,10 +14,11 @@ import site
 import sys
 import traceback
 import warnings
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack
 from importlib import import_module, metadata
 from importlib.util import find_spec
-from typing import Any, Callable, ContextManager, Iterator, NoReturn
+from typing import Any, NoReturn
 
 from flowctl.portable.applications.settings import STANDARD_LIBRARY, setting_fields
 from flowctl.portable.django_settings import django_settings
@@ -41,7 +42,7 @@ _OF_FLOWCTL = ("__main__", "flowctl", "flowctl_executor", "agentd", "schedulerd"
 
 def main(
     peak_memory: Callable[[], int],
-    alarm: Callable[..., ContextManager[None]],
+    alarm: Callable[..., AbstractContextManager[None]],
     framework: str,
     target: str,
     project: str,

@@ -12,13 +12,13 @@ import hashlib
 import os
 import re
 import sys
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from enum import Enum
 from itertools import islice
 from pathlib import PurePath
 from types import MappingProxyType
-from typing import Any, Iterator
+from typing import Any
 
 from flowctl.portable.django_settings import django_settings
 

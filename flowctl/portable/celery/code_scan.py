@@ -10,8 +10,9 @@ import ast
 import os
 import re
 import sys
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from typing import Any, Iterable, Iterator, NamedTuple
+from typing import Any, NamedTuple
 
 from flowctl.portable.celery.support import CHORDS
 from flowctl.portable.celery.support_worker import COMMANDS, NAMES_OF_USES

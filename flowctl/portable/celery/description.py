@@ -5,7 +5,8 @@ from __future__ import annotations
 import inspect
 import re
 from collections import defaultdict
-from typing import Any, Iterable
+from collections.abc import Iterable
+from typing import Any
 
 from flowctl.portable.celery.code_scan import CodeScan, scan_code
 from flowctl.portable.celery.command_lines import application_of, default_name, lines_of

@@ -131,7 +131,7 @@ def _settings(app: Any) -> Iterator[tuple[str, str]]:
     conf = app.conf
     prefix = f"{app.namespace}_".lower() if app.namespace else ""
     given = (str(key).lower() for key in conf)
-    names = {key[len(prefix) :] if key.startswith(prefix) else key for key in given}
+    names = {key.removeprefix(prefix) for key in given}
 
     for name in sorted({*DEFAULTS, *(name for name in names if name.startswith(_FAMILIES))}):
         value = conf.get(name)

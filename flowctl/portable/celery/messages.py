@@ -68,7 +68,7 @@ def pack_arguments(
     names = list(parameters[: len(args)])
     if kwargs and not kwargs.keys().isdisjoint(names):  # the task fails, as it does in Celery
         names = []
-    packed = dict(zip(names, args))
+    packed = dict(zip(names, args, strict=False))
     if names:
         entry["args"] = names
     if len(args) > len(names):

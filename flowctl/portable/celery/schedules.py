@@ -7,8 +7,9 @@ entries need the application's code at each due time; the task in `beat` runs th
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Callable
+from typing import Any
 
 from celery import Task, signals
 from flowctl.portable.celery import beat

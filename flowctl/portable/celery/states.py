@@ -8,9 +8,9 @@ from __future__ import annotations
 import time
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from itertools import islice
-from typing import Any, Dict
+from typing import Any
 
 from celery.backends.base import BaseBackend
 from celery.result import GroupResult, ResultSet, result_from_tuple
@@ -33,7 +33,7 @@ from flowctl.portable.celery.entries import (
 )
 from flowctl.portable.celery.names import call_id_of
 
-Meta = Dict[str, Any]
+Meta = dict[str, Any]
 """Celery's description of the state of a task."""
 _PORTION = 500
 """Tasks in one query."""
@@ -185,7 +185,7 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
         else:
             return self.meta_from_decoded(stored) if stored else None
 
-        done = datetime.fromtimestamp(record.finished_at / 1e6, timezone.utc).isoformat()
+        done = datetime.fromtimestamp(record.finished_at / 1e6, UTC).isoformat()
         meta = {"traceback": None, "children": [], **details}
         return {**meta, "status": state, "result": result, "date_done": done}
 

@@ -25,9 +25,10 @@ import reprlib
 import types
 import typing
 from collections import abc
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Callable
+from typing import Any
 
 from flowctl.portable.converters import library_types, record_types, unknown_fields
 from flowctl.portable.converters.definitions import defined
@@ -135,7 +136,7 @@ class _Compiler:
             return _unchanged(kind)
 
         name = getattr(cls, "__name__", repr(cls))
-        variables = dict(zip(getattr(cls, "__parameters__", ()), parts))
+        variables = dict(zip(getattr(cls, "__parameters__", ()), parts, strict=False))
         if type(cls).__name__ == "TypeAliasType":
             inner = self.compile(cls.__value__, variables)
         else:
@@ -151,7 +152,7 @@ class _Compiler:
             origin = typing.get_origin(base) or base
             if _inherits(cls, origin, name):
                 parts = [self.compile(part, variables) for part in typing.get_args(base)]
-                inherited = dict(zip(getattr(origin, "__parameters__", ()), parts))
+                inherited = dict(zip(getattr(origin, "__parameters__", ()), parts, strict=False))
                 return self._field(origin, inherited, name, hint)
         return self.compile(hint, variables)
 
@@ -266,7 +267,7 @@ def tuple_of(parts: list[Converter]) -> Converter:
         items: list[Any] = []
         try:
             # Not `_items`: the result of a deep composition would need too many frames.
-            for step, item in zip(steps, value):
+            for step, item in zip(steps, value, strict=False):
                 items.append(step(item))
         except Mismatch as error:
             raise error.inside(f"[{len(items)}]") from None
@@ -376,7 +377,10 @@ def union_of(members: list[Converter]) -> Converter:
     # it.
     writers = {
         class_name: [
-            member for _, member in sorted(zip(classes, others), key=lambda c: c[0] != class_name)
+            member
+            for _, member in sorted(
+                zip(classes, others, strict=False), key=lambda c: c[0] != class_name
+            )
         ]
         for class_name in classes
     }

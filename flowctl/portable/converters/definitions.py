@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection
-from typing import Any, Callable
+from collections.abc import Callable, Collection
+from typing import Any
 
 Schema = Callable[["dict[str, Any]"], "dict[str, Any]"]
 """Returns a schema, and adds what that refers to to the given definitions."""

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import collections
 import math
-from collections.abc import Iterator
-from datetime import datetime, timezone
+from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
 from functools import lru_cache
 from importlib import import_module
-from typing import Any, Callable, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from flowctl.portable.converters.table_rows import is_table
 
@@ -176,7 +176,7 @@ def is_equal(sent: Any, arrived: Any) -> bool:
     if isinstance(sent, datetime) and isinstance(arrived, datetime) and sent != arrived:
         # In a repeated hour, times of different zones are never equal.
         are_aware = sent.tzinfo is not None and arrived.tzinfo is not None
-        return are_aware and sent.astimezone(timezone.utc) == arrived.astimezone(timezone.utc)
+        return are_aware and sent.astimezone(UTC) == arrived.astimezone(UTC)
 
     if (
         type(sent) is type(arrived)
@@ -210,7 +210,7 @@ def _are_rounded(sent: Any, arrived: Any) -> bool:
     """Return whether unequal tables or columns differ only by rounding, or by having NaN."""
     if not hasattr(sent, "iloc"):
         return _are_rounded_in_arrow(sent, arrived)
-    if not all(a.equals(b) for a, b in zip(sent.axes, arrived.axes)):
+    if not all(a.equals(b) for a, b in zip(sent.axes, arrived.axes, strict=False)):
         return False
     if sent.ndim == 2:
         columns = range(sent.shape[1])

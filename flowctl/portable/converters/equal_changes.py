@@ -83,9 +83,12 @@ def _item_pairs(sent: Any, arrived: Any) -> list[tuple[Any, Any]]:
     """Return the keys and items of a collection that may change, each with what has arrived."""
     pairs: Any = ()
     if isinstance(sent, SEQUENCES) and isinstance(arrived, SEQUENCES):
-        pairs = () if _PLAIN.issuperset(map(type, sent)) else zip(sent, arrived)
+        pairs = () if _PLAIN.issuperset(map(type, sent)) else zip(sent, arrived, strict=False)
     elif isinstance(sent, dict) and isinstance(arrived, dict):
-        pairs = [*zip(sent, arrived), *zip(sent.values(), arrived.values())]
+        pairs = [
+            *zip(sent, arrived, strict=False),
+            *zip(sent.values(), arrived.values(), strict=False),
+        ]
     elif isinstance(sent, _SETS) and isinstance(arrived, _SETS):
         members = {item: item for item in arrived}
         pairs = ((item, members[item]) for item in sent if item in members)

@@ -16,10 +16,11 @@ import re
 import reprlib
 import sys
 import typing
+from collections.abc import Callable
 from datetime import datetime
 from functools import lru_cache, partial
 from importlib import import_module
-from typing import Any, Callable, NamedTuple
+from typing import Any, NamedTuple
 
 from flowctl.portable.converters import table_rows, unset_fields
 from flowctl.portable.converters.definitions import merge_definitions

@@ -7,15 +7,15 @@ type's core schema.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from importlib import import_module
-from typing import Any, Callable, Dict
+from typing import Any
 
 from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.converters.table_rows import is_generated, is_table, row_of
 
-_Node = Dict[str, Any]
+_Node = dict[str, Any]
 _WITH_FIELDS = ("model-fields", "typed-dict", "dataclass-args")
 _LISTS_OF_NODES = ("choices", "steps", "definitions", "fields")
 

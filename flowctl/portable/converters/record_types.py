@@ -12,9 +12,9 @@ import json
 import reprlib
 import sys
 import typing
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from functools import cached_property, partial
-from typing import Any, Callable
+from typing import Any
 
 from flowctl.portable.converters import unknown_fields
 from flowctl.portable.converters.differences import differences, field_names, is_changed

@@ -9,9 +9,10 @@ import numbers
 import re
 import reprlib
 import sys
+from collections.abc import Callable
 from datetime import date, datetime, time, timedelta
 from pathlib import Path, PurePath
-from typing import Any, Callable, NamedTuple
+from typing import Any, NamedTuple
 
 from flowctl.portable.converters.equal_changes import lost_of_time
 from flowctl.portable.formats.file_copies import FileCopy, is_file_of_call
@@ -268,7 +269,10 @@ def _read_duration(value: Any) -> timedelta:
     if not match:
         raise ValueError(value)
     sign, *parts = match.groups()
-    spans = (timedelta(seconds=float(part or 0) * unit) for part, unit in zip(parts, _SECONDS))
+    spans = (
+        timedelta(seconds=float(part or 0) * unit)
+        for part, unit in zip(parts, _SECONDS, strict=False)
+    )
     return sum(spans, timedelta()) * (-1 if sign else 1)
 
 

@@ -78,11 +78,15 @@ def _pairs(value: Any, written: Any) -> list[tuple[Any, Any]]:
         return _pairs_of_set(value, written)
     if type(written) is list:
         is_alike = isinstance(value, SEQUENCES) and len(value) == len(written)
-        return list(zip(value, written)) if is_alike else []
+        return list(zip(value, written, strict=False)) if is_alike else []
     if isinstance(value, dict):
         if value.keys() == written.keys():
             return [(item, written[key]) for key, item in value.items()]
-        return list(zip(value.values(), written.values())) if len(value) == len(written) else []
+        return (
+            list(zip(value.values(), written.values(), strict=False))
+            if len(value) == len(written)
+            else []
+        )
     fields = model_fields(type(value))
     keys = {name: _key(name, fields.get(name)) for name in field_names(type(value))}
     return [(getattr(value, name, None), written.get(key)) for name, key in keys.items()]

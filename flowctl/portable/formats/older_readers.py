@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
-from typing import Callable, ContextManager
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 
 
-def known_by(_query: Callable[[], bool]) -> ContextManager[None]:
+def known_by(_query: Callable[[], bool]) -> AbstractContextManager[None]:
     """Do nothing: the query asks for workers of 0.5.0, which cannot run beside this release."""
     return nullcontext()

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import collections
 import datetime as dt
+from collections.abc import Callable
 from contextlib import suppress
 from decimal import Decimal
 from importlib import import_module
-from typing import Any, Callable
+from typing import Any
 from uuid import UUID
 
 from flowctl.portable.formats.sender_warnings import warn_sender

@@ -21,14 +21,14 @@ import json
 from contextlib import suppress
 from importlib import import_module
 from itertools import chain
-from typing import Any, Dict
+from typing import Any
 
 from flowctl.portable.formats.pandas_cells import tag, untag
 from flowctl.portable.formats.sender_warnings import warn_sender
 
 pd, np, pa = (import_module(name) for name in ("pandas", "numpy", "pyarrow"))
 
-_Note = Dict[str, Any]
+_Note = dict[str, Any]
 _NOTES = b"flowctl"
 _PLAIN = (str, bytes, int, float, bool, dt.date)
 """Arrow keeps cells that all have one of these types."""
@@ -96,7 +96,9 @@ def _usual_schema(frame: Any) -> Any:
     with suppress(TypeError, ValueError):
         usual["attributes"] = json.loads(json.dumps(frame.attrs))
     if is_range:
-        usual["index_columns"][0].update(zip(("start", "stop", "step"), _range(frame.index)))
+        usual["index_columns"][0].update(
+            zip(("start", "stop", "step"), _range(frame.index), strict=False)
+        )
     return schema.with_metadata({b"pandas": json.dumps(usual)})
 
 

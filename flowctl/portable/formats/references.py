@@ -13,7 +13,8 @@ from __future__ import annotations
 import json
 import os
 import re
-from typing import Any, Callable, Dict
+from collections.abc import Callable
+from typing import Any
 
 from flowctl.portable.formats.unset_marks import UNSET_MARK
 
@@ -27,7 +28,7 @@ LARGE = 1 << 20
 HAS_MARKS = "has_marks"
 """A key of the reference to stored JSON with marks of unset fields."""
 
-Reference = Dict[str, Any]
+Reference = dict[str, Any]
 _ID = r"[0-9a-f]{32}"
 _STORED = rb'"\$flowctl": ?"(%b)"' % _ID.encode()
 

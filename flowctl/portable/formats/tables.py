@@ -300,7 +300,7 @@ def _title(records: Sequence[_TableRecord], name: str) -> int:
 
 
 def _has_numeric_column(header: _TableRecord, body: Sequence[_TableRecord]) -> bool:
-    columns = zip(*(record.cells for record in (header, *body)))
+    columns = zip(*(record.cells for record in (header, *body)), strict=False)
     return any(all(map(_NUMBER.fullmatch, column[1:])) for column in columns)
 
 

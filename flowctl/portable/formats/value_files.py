@@ -15,8 +15,9 @@ import re
 import shutil
 import tempfile
 from array import array
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import IO, Any, Callable, Iterator
+from typing import IO, Any
 
 from flowctl.portable.formats.file_copies import CALL_FOLDER_SUFFIX
 from flowctl.portable.formats.numpy_scalars import is_numpy_number

@@ -14,10 +14,11 @@ import shutil
 import sys
 import typing
 import weakref
+from collections.abc import Callable
 from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
-from typing import IO, Any, Callable, Dict, NamedTuple, Union
+from typing import IO, Any, NamedTuple
 
 from flowctl.portable.formats.file_copies import (
     FileCopy,
@@ -27,8 +28,8 @@ from flowctl.portable.formats.file_copies import (
 )
 from flowctl.portable.formats.sender_warnings import warn_sender
 
-_Facts = Dict[str, Any]
-Source = Union[str, bytes]
+_Facts = dict[str, Any]
+Source = str | bytes
 """The path of a file, or its content."""
 _BLOCK = 1 << 20
 _LONGEST_DTYPE = 9800

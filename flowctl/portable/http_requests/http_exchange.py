@@ -172,7 +172,7 @@ def _fields(
 def _seconds_left(deadline: float) -> float:
     seconds = deadline - time.monotonic()
     if seconds <= 0:
-        raise socket.timeout
+        raise TimeoutError
     return seconds
 
 

@@ -7,18 +7,19 @@ import hashlib
 import re
 import smtplib
 import ssl
+from collections.abc import Mapping
 from contextlib import closing, suppress
 from email import errors, policy, utils
 from email.header import Header
 from email.message import EmailMessage
-from typing import Any, Mapping, NamedTuple, Tuple, Union
+from typing import Any, NamedTuple
 
 KEYS = ("text", "html", "subject", "from", "to", "cc", "bcc", "reply_to")
 TLS_PORT = 465
 """The port at which connections begin with TLS (RFC 8314)."""
 _HARMLESS = (errors.NonASCIILocalPartDefect, errors.ObsoleteHeaderDefect)
 
-Replies = Mapping[str, Tuple[int, Union[bytes, str]]]
+Replies = Mapping[str, tuple[int, bytes | str]]
 """Code and text of replies of the server, by what they refer to."""
 
 

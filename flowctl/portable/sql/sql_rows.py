@@ -30,7 +30,7 @@ def fetch(cursor: Any) -> list[dict[str, Any]]:
     if cursor.description is None:
         return []
     names = tables.unique([column[0] for column in cursor.description])
-    rows = [dict(zip(names, map(_value, row))) for row in cursor]
+    rows = [dict(zip(names, map(_value, row), strict=False)) for row in cursor]
     size = len(json.dumps(rows, ensure_ascii=False, separators=(",", ":")).encode())
     if size > _LARGEST:
         raise ValueError(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterator
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Generic, Protocol, Union
+from typing import TYPE_CHECKING, Any, Generic, Protocol
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
@@ -18,7 +18,7 @@ else:
 
     T_co = TypeVar("T_co", covariant=True)
 R = TypeVar("R")
-Timeout = Union[float, str, timedelta, datetime, None]
+Timeout = float | str | timedelta | datetime | None
 
 
 class DeclaredTask(Protocol[T_co]):

@@ -5,13 +5,13 @@ They are the keys of a recipe (see `flowctl explain`), which validates them.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import Callable, Literal, TypedDict, Union
+from typing import Literal, TypedDict
 
 Json = object
 """A JSON value."""
-Step = Union[str, Callable[..., object]]
+Step = str | Callable[..., object]
 """A step of a canvas as in a recipe (`"a.x(limit=3) | b.y"`), or the function of a socket."""
 
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Generic, Iterable, Mapping, TypeVar, Union
+from typing import Generic, TypeVar
 
 T = TypeVar("T")
-Tags = Union[Mapping[str, object], Iterable[str]]
+Tags = Mapping[str, object] | Iterable[str]
 
 
 @dataclass(frozen=True)

@@ -12,7 +12,8 @@ import sys
 import types
 import typing
 from collections import abc, defaultdict
-from typing import TYPE_CHECKING, Any, Callable
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
 
 from flowctl.portable.converters import unknown_fields
 from flowctl.portable.converters.conversion import ANY, UNIONS, converter
@@ -109,7 +110,9 @@ class Signature:
         return self._convert(self._by_name(args, kwargs), self._dumps)
 
     def _by_name(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-        values = {parameter.name: value for parameter, value in zip(self._positional, args)}
+        values = {
+            parameter.name: value for parameter, value in zip(self._positional, args, strict=False)
+        }
         if len(args) > len(values):
             if not self._args_name:
                 noun = "argument" if len(values) == 1 else "arguments"
@@ -185,9 +188,9 @@ class Signature:
         try:
             hint = self._type_of(parameter.annotation)
             if parameter.kind is _Parameter.VAR_POSITIONAL:
-                hint = typing.List[hint]  # type: ignore[valid-type]
+                hint = list[hint]  # type: ignore[valid-type]
             is_optional = parameter.default is None and hint is not Any
-            return converter(typing.Optional[hint] if is_optional else hint)
+            return converter(_union([hint, None]) if is_optional else hint)
         except Mismatch as error:
             raise error.inside(parameter.name) from None
 
@@ -222,7 +225,7 @@ def _final_result(hint: Any) -> Any:
     if not any(map(_is_composition, members)):
         return hint
     results = [_first_argument(member) if _is_composition(member) else member for member in members]
-    return typing.Union[tuple(results)]
+    return _union(results)
 
 
 def _is_composition(hint: Any) -> bool:
@@ -247,7 +250,11 @@ def _item_of(hint: Any) -> Any:
     if lists[1:] or (typing.get_origin(lists[0]) or lists[0]) not in _BATCHES:
         raise Mismatch("a batch function takes and returns lists; annotate it as list[...]")
     items = _union_members(_first_argument(lists[0]))
-    return typing.Union[tuple(item for item in items if not _is_exception(item)) or Any]
+    return _union([item for item in items if not _is_exception(item)] or [Any])
+
+
+def _union(members: list[Any]) -> Any:
+    return typing.Union[tuple(members)]  # noqa: UP007 - not every annotation supports `|`
 
 
 def _union_members(hint: Any) -> tuple[Any, ...]:

@@ -5,7 +5,7 @@ A canvas has delays and priorities only at its steps, so those of a part are pas
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple
 
 from flowctl.portable.tasks.durations import LONGEST_DELAY, to_seconds
@@ -59,10 +59,10 @@ def to_time(value: Any, name: str) -> Time:
     seconds = _checked(to_seconds(value, name), name)
     if not isinstance(value, datetime):
         return seconds
-    return max(value, _EPOCH).astimezone(timezone.utc)
+    return max(value, _EPOCH).astimezone(UTC)
 
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def _checked(seconds: float, name: str) -> float:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime
-from typing import Any, Callable, Iterable, Iterator, NamedTuple, Union
+from typing import Any, NamedTuple
 
 from flowctl.portable.formats.references import KEY, ids_in
 
@@ -26,7 +27,7 @@ NOT_JOINED = (
     " before this task, and plug the task that returns it to this one with argument=..."
 )
 
-Time = Union[float, datetime]
+Time = float | datetime
 """Seconds from the start of a part, or a moment."""
 
 
@@ -92,7 +93,7 @@ class Deadline(NamedTuple):
     at: Time
 
 
-Part = Union[Step, Series, Branches, Guard, Deadline]
+Part = Step | Series | Branches | Guard | Deadline
 
 
 def kept_arguments(arguments: Any) -> Any:

@@ -24,7 +24,7 @@ def with_marks(before: bytes, edited: bytes) -> bytes:
 
 def _marked(before: Any, edited: Any) -> Any:
     if isinstance(before, list) and isinstance(edited, list):
-        return list(map(_marked, _counterparts(before, edited), edited))
+        return list(map(_marked, _counterparts(before, edited), edited, strict=False))
     if not (isinstance(before, dict) and isinstance(edited, dict)):
         return edited
     members = {key: _marked(before.get(key), item) for key, item in edited.items()}

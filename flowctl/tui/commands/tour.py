@@ -107,7 +107,9 @@ class Tour(Bar):
 
     def _read(self, control: Control) -> None:
         # What was done stays done: a saved file resets the concurrency, and new orders may fail.
-        self._progress = demo.Progress(*map(or_, self._progress, demo.progress(control)))
+        self._progress = demo.Progress(
+            *map(or_, self._progress, demo.progress(control), strict=False)
+        )
         self._main.call_later(self.follow)
 
     def _step(self) -> int:

@@ -24,8 +24,8 @@ End = tuple[Link, IO[bytes], IO[bytes]]
 @pytest.fixture
 def end() -> Iterator[End]:
     """A link, and the reader and writer of its other end."""
-    own_reader, other_writer = map(os.fdopen, os.pipe(), ("rb", "wb"), (-1, 0))
-    other_reader, own_writer = map(os.fdopen, os.pipe(), ("rb", "wb"), (0, -1))
+    own_reader, other_writer = map(os.fdopen, os.pipe(), ("rb", "wb"), (-1, 0), strict=False)
+    other_reader, own_writer = map(os.fdopen, os.pipe(), ("rb", "wb"), (0, -1), strict=False)
 
     yield Link(own_reader, own_writer, {}), other_reader, other_writer
 

@@ -416,7 +416,7 @@ def _adder(counter: Counter[str]) -> Callable[[str], None]:
     return add
 
 
-def lines(stream: BinaryIO, name: str) -> Generator[str, None, None]:
+def lines(stream: BinaryIO, name: str) -> Generator[str]:
     """Yield the lines of a backup or dump, compressed or not.
 
     Raises:

@@ -116,7 +116,7 @@ def changes(old: Sequence[Line], new: Sequence[Line]) -> Iterable[tuple[int, int
 
 def runs(before: Line, after: Line) -> list[tuple[int, int]]:
     """Return the ranges of columns in which two lines differ, joined where they are near."""
-    same = len([*takewhile(bool, map(eq, before.spans, after.spans))])
+    same = len([*takewhile(bool, map(eq, before.spans, after.spans, strict=False))])
     start = sum(size(span.text) for span in before.spans[:same])
     left = Line(before.spans[same:]).cells()
     right = Line(after.spans[same:]).cells()
