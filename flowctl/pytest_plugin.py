@@ -153,7 +153,7 @@ def pytest_exception_interact(node: pytest.Item, call: pytest.CallInfo[object]) 
     for frame, line in reversed(list(traceback.walk_tb(call.excinfo.tb))):
         joined = TracebackType(joined, frame, frame.f_lasti, line)
 
-    error.__traceback__ = joined  # from Python 3.13 on, pytest gives pdb the exception
+    error.__traceback__ = joined  # pytest gives pdb the exception
     call.excinfo = pytest.ExceptionInfo.from_exception(error)
 
 

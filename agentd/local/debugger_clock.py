@@ -1,7 +1,7 @@
 """A clock for the time limits of a local run: it stops while a debugger waits for its user.
 
 Debuggers announce no stop, and a trace function is no sign of one: coverage tools have one too, and
-from Python 3.12 on debuggers may have none. So a thread searches the stacks for the functions in
+debuggers may have none. So a thread searches the stacks for the functions in
 which debuggers wait. That also finds a debugger that attaches during a call.
 """
 

@@ -34,7 +34,7 @@ class Prompts:
             self._open += 1
             try:
                 interaction(debugger, frame, traceback)
-            except SystemExit:  # `q` at a breakpoint(), from Python 3.14 on
+            except SystemExit:  # `q` at a breakpoint()
                 has_exited = True
                 raise
             finally:

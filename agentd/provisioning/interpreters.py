@@ -13,7 +13,7 @@ from agentd.provisioning.builds import tool_environment
 from flowctl.errors import BuildFailed
 from flowctl.recipe.dependencies.pyproject import allows
 
-OLDEST_PYTHON = (3, 8)
+OLDEST_PYTHON = (3, 11)
 PRINT_VERSION = "import sys; print('python', *sys.version_info[:3])"
 _PROBE = f"{PRINT_VERSION}; print(getattr(sys, '_base_executable', '') or sys.executable)"
 _PROBE_SECONDS = 30.0

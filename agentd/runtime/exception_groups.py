@@ -4,18 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-GROUP_NAMES = frozenset({"BaseExceptionGroup", "ExceptionGroup"})
-"""By name: before Python 3.11, the package `exceptiongroup` and anyio 3 define these classes."""
-
 
 def members_of(error: BaseException) -> list[BaseException]:
     """Return the exceptions that are directly in a group; none for any other exception."""
-    if not any(cls.__name__ in GROUP_NAMES for cls in type(error).__mro__):
-        return []
-    members = getattr(error, "exceptions", None)
-    if not isinstance(members, (list, tuple)):
-        return []
-    return [member for member in members if isinstance(member, BaseException)]
+    return list(error.exceptions) if isinstance(error, BaseExceptionGroup) else []
 
 
 def paths_in(error: BaseException) -> Iterator[tuple[BaseException, ...]]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import gc
 import inspect
-import sys
 import traceback
 from types import FrameType
 
@@ -59,6 +58,5 @@ def _may_resume(frame: FrameType) -> bool:
     """
     if not frame.f_code.co_flags & _RESUMABLE:
         return False
-    # From Python 3.11 on, a frame takes over the code from its coroutine when that ends.
-    has_code = any(referent is frame.f_code for referent in gc.get_referents(frame))
-    return sys.version_info < (3, 11) or not has_code
+    # A frame takes over the code from its coroutine when that ends.
+    return not any(referent is frame.f_code for referent in gc.get_referents(frame))

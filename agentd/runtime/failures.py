@@ -12,7 +12,7 @@ from itertools import dropwhile
 from types import FrameType
 from typing import Any
 
-from .exception_groups import GROUP_NAMES, paths_in
+from .exception_groups import paths_in
 from .values import Fault, ProgramError
 
 _MESSAGE = 8192
@@ -166,7 +166,8 @@ def _member_failure(path: Sequence[BaseException], overview: str) -> dict[str, A
     if "classes" in failure:
         failure["classes"][:0] = [name for group in groups for name in _class_names(type(group))]
         # A subclass, such as the validation error of a library, says more than its parts.
-        if named := [group for group in groups if type(group).__name__ not in GROUP_NAMES]:
+        plain = (BaseExceptionGroup, ExceptionGroup)
+        if named := [group for group in groups if type(group) not in plain]:
             message = f"{explain(named[0])}: {failure['type']}: {failure['message']}"
             failure.update(type=type(named[0]).__name__, message=excerpt(message, _MESSAGE))
     return failure

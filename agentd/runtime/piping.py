@@ -33,7 +33,6 @@ from . import system
 _CHUNK_BYTES = 64 << 10
 _MAX_STDERR_CHUNKS = 16
 """Chunks of stderr that are read at once: a program may write endlessly."""
-_F_SETPIPE_SZ = 1031  # `fcntl` has this name from Python 3.10 on
 _PAGE_BYTES = 4096
 _READ_OF_STDIN = (["0", "0x0"], ["63", "0x0"])
 """How /proc/PID/syscall begins during `read(0, ...)`, on x86-64 and on arm64."""
@@ -228,7 +227,7 @@ def _shrink_pipe(pipe: int) -> bool:
     trial_read, trial_write = os.pipe()
     try:
         for descriptor in (trial_write, pipe):
-            system.fcntl.fcntl(descriptor, _F_SETPIPE_SZ, _PAGE_BYTES)
+            system.fcntl.fcntl(descriptor, system.fcntl.F_SETPIPE_SZ, _PAGE_BYTES)
         os.write(trial_write, b" ")
         _, writable, _ = select.select([], [trial_write], [], 0)
         return not writable

@@ -24,8 +24,8 @@ from typing import Any, ClassVar
 from . import system
 from .console import flush
 
-INTERVAL = 0.001 if sys.version_info >= (3, 9) else 0.0
-"""Seconds after which all is compared; Python 3.8 cannot note changes of `os.environ`."""
+INTERVAL = 0.001
+"""Seconds after which all is compared."""
 _NOTED = (
     (os, ("chdir", "fchdir", "umask", "putenv", "unsetenv")),
     (signal, ("signal", "setitimer", "alarm")),

@@ -23,7 +23,6 @@ from flowctl.cli.frame.occurrences import note_line
 from flowctl.cli.frame.report import out_of_memory, report_crash, report_error, report_usage
 from flowctl.cli.frame.session import BEFORE_COMMAND, Session, session_of
 from flowctl.cli.frame.streams import is_unwritable, mute, open_all
-from flowctl.cli.frame.typer_internals import CommandLineError
 from flowctl.errors import FlowError
 
 
@@ -210,8 +209,7 @@ def _report_error(error: Exception, words: list[str]) -> int:
     match error:
         case typer.Exit():
             code = error.exit_code
-        # Before Python 3.12, an interrupt while an import creates a class is a RuntimeError.
-        case typer.Abort() | RuntimeError(__cause__=KeyboardInterrupt()):
+        case typer.Abort():
             code = exit_codes.INTERRUPTED
         case OSError() if is_closed_pipe(error):
             code = exit_codes.CLOSED_PIPE
@@ -221,7 +219,7 @@ def _report_error(error: Exception, words: list[str]) -> int:
             code = report_error(out_of_memory(words), words)
         case FlowError():
             code = report_error(error, words)
-        case CommandLineError():
+        case typer.TyperException():
             code = report_usage(error, words)
         case _:
             code = report_crash(error, words)

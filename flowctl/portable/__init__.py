@@ -1,7 +1,7 @@
 """The parts of flowctl that also run in executors: tasks, their values, and the integrations.
 
 Executors import this package where flowctl is not installed, also in containers. So it uses only
-the standard library, runs on Python 3.8, and raises built-in exceptions or their subclasses.
+the standard library, runs on Python 3.11, and raises built-in exceptions or their subclasses.
 
 The ready-made processors in `flowctl/recipe/library/` import it too. A network keeps the code of
 such a processor, so every function that any released version of them calls must remain.

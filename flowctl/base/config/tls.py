@@ -1,8 +1,7 @@
 """Verification of servers whose certificate authority the user has named.
 
-From 3.13 on, Python also requires extensions that authorities made with plain `openssl req -x509`
-lack. Such an authority is trusted as earlier versions and other clients do: chain, host name and
-dates are verified.
+Python requires extensions that authorities made with plain `openssl req -x509` lack. Such an
+authority is trusted as other clients do: chain, host name and dates are verified.
 """
 
 import ssl

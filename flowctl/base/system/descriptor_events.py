@@ -74,7 +74,7 @@ def new_poller() -> Poller:
 
 def new_selector() -> selectors.BaseSelector:
     """Return a selector that a forked child can drop; on Windows it takes only sockets."""
-    # A child does not inherit a kqueue, and Python 3.11 would close whatever has its number there.
+    # A child does not inherit a kqueue.
     if sys.platform == "darwin":
         selector: selectors.BaseSelector = getattr(
             selectors, "PollSelector", selectors.SelectSelector

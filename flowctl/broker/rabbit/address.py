@@ -99,9 +99,8 @@ def parameters_of(url: str, name: str) -> pika.URLParameters:
     parameters.socket_timeout = 5
     parameters.stack_timeout = 10
     parameters.heartbeat = HEARTBEAT
-    if hasattr(parameters, "max_inbound_message_body_size"):  # since pika 1.5
-        # Larger messages are refused individually by us; pika would close the connection.
-        parameters.max_inbound_message_body_size = MAX_BODY
+    # Larger messages are refused individually by us; pika would close the connection.
+    parameters.max_inbound_message_body_size = MAX_BODY
     # Publishes have separate deadlines; this closes a connection whose "unblocked" frame was lost.
     parameters.blocked_connection_timeout = 300
     parameters.client_properties = {"connection_name": name, "product": "flowctl"}

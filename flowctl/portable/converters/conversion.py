@@ -52,7 +52,7 @@ _LISTS: dict[Any, type] = {
 }
 """The class that the receiver gets for each annotation of a collection."""
 _MAPPINGS = (dict, abc.Mapping, abc.MutableMapping, collections.OrderedDict)
-UNIONS = (typing.Union, getattr(types, "UnionType", typing.Union))
+UNIONS = (typing.Union, types.UnionType)
 _QUALIFIERS = frozenset({"Required", "NotRequired", "ReadOnly", "Final"})
 _EXACT = {bool: "bool", int: "int", float: "float", type(None): "None"}
 """The JSON values that stay what they are in a union that has their type."""

@@ -10,7 +10,6 @@ import dataclasses
 import inspect
 import json
 import reprlib
-import sys
 import typing
 from collections.abc import Callable, Collection, Iterator
 from functools import cached_property, partial
@@ -22,7 +21,6 @@ from flowctl.portable.converters.scalar_types import Converter, Mismatch, expect
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.formats.unset_marks import UNSET
 
-_EXTRAS: dict[str, Any] = {"include_extras": True} if sys.version_info >= (3, 9) else {}
 _CompileField = Callable[[str, Any], Converter]
 """Returns the converter of a field, given its name and its annotation."""
 
@@ -30,7 +28,7 @@ _CompileField = Callable[[str, Any], Converter]
 def hints(owner: Any, names: dict[str, Any] | None = None) -> dict[str, Any]:
     """Return the evaluated annotations of a class, or of another object among a module's names."""
     try:
-        return typing.get_type_hints(owner, names, **_EXTRAS)
+        return typing.get_type_hints(owner, names, include_extras=True)
     except NameError as error:
         remedy = "import it at the top level of the module, not under TYPE_CHECKING"
         raise Mismatch(f"cannot evaluate the annotation: {error}; {remedy}") from None
@@ -83,7 +81,7 @@ def check_names(given: Collection[str], known: Collection[str], needed: Any, wor
 
 def _required_keys(cls: Any) -> list[str]:
     """Return the required keys of a TypedDict, whose own list ignores annotations that are text."""
-    required = getattr(cls, "__required_keys__", cls.__annotations__ if cls.__total__ else ())
+    required = cls.__required_keys__
     marks = {key: getattr(typing.get_origin(hint), "_name", "") for key, hint in hints(cls).items()}
     return [
         key

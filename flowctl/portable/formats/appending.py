@@ -15,7 +15,7 @@ import struct
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from typing import TYPE_CHECKING, BinaryIO
+from typing import BinaryIO
 
 from flowctl.portable.formats import charsets
 
@@ -26,8 +26,7 @@ _BUCKET, _BUCKETS = 4096, 1024
 _PENDING = _BUCKET * _BUCKETS
 """The offset in the journal of the write in progress: its record, then its bytes."""
 
-if TYPE_CHECKING:  # Python 3.8 cannot evaluate it
-    Lines = Callable[[], Iterator[str]]
+Lines = Callable[[], Iterator[str]]
 
 
 def append(path: str, key: str, make: Callable[[Lines], str], encoding: str = "") -> None:

@@ -23,7 +23,7 @@ from collections.abc import (
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, ParamSpec, TypeVar, overload
 
 from flowctl.portable.converters.conversion import ANY, FAILURE, list_of
 from flowctl.portable.converters.record_types import check_names, convert_each
@@ -39,7 +39,7 @@ from flowctl.portable.tasks.steps import ARGUMENTS, NOT_DEBOUNCED, NOT_JOINED, S
 from flowctl.portable.tasks.tags import add_tags
 
 if TYPE_CHECKING:
-    from typing import Concatenate, ParamSpec, Protocol, Unpack
+    from typing import Concatenate, Protocol, Unpack
 
     from flowctl.portable.tasks.compositions import Receiver, SingleReceiver
     from flowctl.portable.tasks.events import Event
@@ -55,11 +55,7 @@ if TYPE_CHECKING:
     from flowctl.portable.tasks.runs import DeletedCalls, Run
     from flowctl.portable.tasks.schedules import Schedules, UnsavedSchedule
 
-    P = ParamSpec("P")
-else:
-    import typing
-
-    P = getattr(typing, "ParamSpec", TypeVar)("P")  # since Python 3.10
+P = ParamSpec("P")
 R = TypeVar("R")
 T = TypeVar("T")
 Hook = TypeVar("Hook", bound=Callable[[], object])

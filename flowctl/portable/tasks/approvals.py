@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
+from typing import Any, Generic, Literal, TypeVar
 
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
@@ -18,13 +18,6 @@ from flowctl.portable.tasks.steps import Step, kept_arguments
 T = TypeVar("T")
 R = TypeVar("R")
 PROCESSOR = "approvals"
-
-if TYPE_CHECKING:
-    _Base = Composable[[T], R]
-else:
-
-    class _Base(Composable, Generic[T, R]):
-        """Python 3.8 cannot write the parameters as a list."""
 
 
 @dataclass(frozen=True)
@@ -39,7 +32,7 @@ class Approved(Generic[T]):
     comment: str
 
 
-class Approval(_Base[T, R]):
+class Approval(Composable[[T], R]):
     """Holds a value of the type `T` until a person decides; a rejection ends the composition."""
 
     def __init__(self, app: Any, name: str, annotation: Any, *, with_approver: bool) -> None:

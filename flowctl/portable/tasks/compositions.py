@@ -18,7 +18,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized, ValuesView
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar, overload
 
 from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.formats.failure_values import Failure
@@ -36,16 +36,12 @@ from flowctl.portable.tasks.steps import (
 from flowctl.portable.tasks.tags import add_tags
 
 if TYPE_CHECKING:
-    from typing import ParamSpec, Protocol
+    from typing import Protocol
 
     from flowctl.portable.tasks.handles import Handle
 
-    P = ParamSpec("P")
-    Q = ParamSpec("Q")
-else:
-    import typing
-
-    P = getattr(typing, "ParamSpec", TypeVar)("P")  # since Python 3.10
+P = ParamSpec("P")
+Q = ParamSpec("Q")
 R = TypeVar("R")
 S = TypeVar("S")
 T = TypeVar("T")
@@ -373,7 +369,7 @@ class _InSeries(Chain[P, R]):
         return calls
 
 
-class _SameInput(Chain[..., Any] if TYPE_CHECKING else Chain):  # type: ignore[misc]
+class _SameInput(Chain[..., Any]):
     """Tasks that run in parallel with the same arguments."""
 
     def __init__(self, branches: Sequence[Composable[Any, Any]], on_failure: str) -> None:

@@ -6,20 +6,14 @@ import builtins
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec
 
 from flowctl.portable.tasks import sending
 
 if TYPE_CHECKING:
-    from typing import ParamSpec
-
     from flowctl.portable.tasks.pending_approvals import Tags
 
-    P = ParamSpec("P")
-else:
-    import typing
-
-    P = getattr(typing, "ParamSpec", TypeVar)("P")  # since Python 3.10
+P = ParamSpec("P")
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,7 @@ import types
 import typing
 from collections import abc, defaultdict
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from flowctl.portable.converters import unknown_fields
 from flowctl.portable.converters.conversion import ANY, UNIONS, converter
@@ -24,9 +24,8 @@ from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.formats.unset_marks import UNSET
 from flowctl.portable.tasks.compositions import Composition
 
-if TYPE_CHECKING:  # Python 3.8 cannot evaluate it
-    Parameters = abc.Sequence[tuple[str, str, bool]]
-    """The name of each parameter, its kind, and whether it may be omitted."""
+Parameters = abc.Sequence[tuple[str, str, bool]]
+"""The name of each parameter, its kind, and whether it may be omitted."""
 
 _Parameter = inspect.Parameter
 _POSITIONAL = (_Parameter.POSITIONAL_ONLY, _Parameter.POSITIONAL_OR_KEYWORD)

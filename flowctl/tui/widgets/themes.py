@@ -68,7 +68,7 @@ class ColorTheme:
 
     def theme(self) -> Theme:
         """Return it as a theme of Textual."""
-        theme = Theme(
+        return Theme(
             name=f"flowctl-{self.name}",
             primary="ansi_blue",
             background=self.background,
@@ -81,9 +81,8 @@ class ColorTheme:
                 "ansi-background": "ansi_black" if self.dark else "ansi_white",
                 "ansi-foreground": "ansi_white" if self.dark else "ansi_black",
             },
+            ansi=True,
         )
-        theme.ansi = True  # an argument only since Textual 8.2.5
-        return theme
 
 
 def _reverse(ground: Style, style: Style) -> Style:

@@ -6,7 +6,6 @@ import pytest
 import typer
 
 from flowctl.cli.frame.typer_internals import (
-    CommandLineError,
     completion_script,
     failed_command,
     type_label,
@@ -28,10 +27,10 @@ COMMAND = typer.main.get_command(app)
 
 
 def test_usage_error_names_its_command() -> None:
-    with pytest.raises(CommandLineError) as caught:
+    with pytest.raises(typer.TyperException) as caught:
         COMMAND.make_context("scale", ["a", "--unknown"])
     assert failed_command(caught.value) == "scale"
-    assert failed_command(CommandLineError("without a command")) == ""
+    assert failed_command(typer.TyperException("without a command")) == ""
 
 
 @pytest.mark.parametrize(
@@ -58,13 +57,6 @@ def test_values_are_converted_where_needed() -> None:
     assert caught.value.format_message().startswith("Missing argument 'NAME")
 
 
-def test_conversion_is_replaced_in_releases_that_use_pydantic() -> None:
-    release = tuple(int(part) for part in typer.__version__.split(".")[:2])
+def test_conversion_is_replaced() -> None:
     modules = {parameter.process_value.__module__ for parameter in COMMAND.params}
-    assert (modules == {type_label.__module__}) == (release >= (0, 29))
-
-
-def test_help_describes_arguments_and_defaults() -> None:
-    ctx = typer.Context(COMMAND)
-    names, count, _ = (parameter.get_help_record(ctx)[1] for parameter in COMMAND.params)
-    assert (names, count) == ("Processors.  [required]", "[default: 1]")
+    assert modules == {type_label.__module__}

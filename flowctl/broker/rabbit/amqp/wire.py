@@ -165,7 +165,7 @@ class Stream(AbstractStreamProtocol):
         return self.pika.eof_received()
 
     def pause_writing(self) -> None:
-        """Tell pika that the send buffer is full; before 1.5 it does not support that."""
+        """Tell pika that the send buffer is full."""
         self.pika.pause_writing()
 
     def resume_writing(self) -> None:
