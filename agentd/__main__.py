@@ -39,7 +39,7 @@ from flowctl.base.daemons import log
 from flowctl.base.daemons.daemon_options import add_health_options, add_version_option, epilog
 from flowctl.base.daemons.hardening import hide
 from flowctl.base.daemons.workers import agent_folder, agent_lock
-from flowctl.base.lazy_modules import stop_deferring
+from flowctl.base.deferred_imports import load_own_modules
 from flowctl.errors import FlowError, InvalidInput
 from flowctl.model.cluster.labels import check_labels
 from flowctl.model.cluster.reports import AgentBeat
@@ -47,6 +47,7 @@ from flowctl.model.synonyms import option
 from flowctl.services.access import secret_keys
 from flowctl.services.control import open_control
 from flowctl.services.daemons.host_limits import usable_cores
+lazy from agentd.health import serve
 
 _log = logging.getLogger(__name__)
 # -P: the folder that agentd was started in must not shadow modules of a worker.
@@ -69,7 +70,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Run the agent of this host until it is stopped."""
     options = command_line().parse_args(arguments)
     hide()
-    stop_deferring()
+    load_own_modules()
 
     try:
         settings = load(overrides={"agent": options.name})
@@ -175,8 +176,6 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
     extensions.start()
     cache.start()
     if options.port:
-        from agentd.health import serve
-
         serve(daemon, options.host, options.port, clock)
     return daemon
 

@@ -18,10 +18,13 @@ from flowctl.base import decoding
 from flowctl.base.system.polling import poll
 from flowctl.errors import FlowError
 from flowctl.model.cluster.requests import CodeQuery, Request, RequestKind
+lazy from flowctl.services import daemon_requests
+lazy from flowctl.services.logs.remote_logs import LogResponse
+lazy from flowctl.services.logs.remote_logs import place as place_of_logs
+lazy from flowctl.services.networks.edited_files import AgentResponse, Code
 
 if TYPE_CHECKING:
     from flowctl.services.control import Control
-    from flowctl.services.networks.edited_files import Code
 
 _log = logging.getLogger(__name__)
 _PAUSE = 0.4
@@ -108,19 +111,17 @@ class LogServer:
             answers[key].respond(control)
 
     def _responder(self, request: Request, control: Control) -> Responder:
-        from flowctl.services.logs import remote_logs
-
         match request.kind:
             case RequestKind.EDITED_CODE:
                 return EditedCode(request, self._agent, self._workers)
             case RequestKind.UNUSED_IMAGES | RequestKind.UNUSED_CACHES:
                 is_cache = request.kind is RequestKind.UNUSED_CACHES
-                place = remote_logs.place(control.settings.paths.cache if is_cache else self._logs)
+                place = place_of_logs(control.settings.paths.cache if is_cache else self._logs)
                 return CleaningResponse(
                     request, self._find_images, self._find_folders, agent=self._agent, place=place
                 )
             case _:
-                return remote_logs.LogResponse(request, self._agent, self._logs)
+                return LogResponse(request, self._agent, self._logs)
 
 
 class EditedCode:
@@ -137,12 +138,9 @@ class EditedCode:
 
     def respond(self, control: Control) -> None:
         """Compare the present files with those that were loaded."""
-        from flowctl.services import daemon_requests
-        from flowctl.services.networks import edited_files
-
         if not self._is_sent:
             cache = control.settings.paths.cache
-            answer = edited_files.AgentResponse(
+            answer = AgentResponse(
                 agent=self._agent,
                 codes=list(self._compare()),
                 copies=written_copies.find(cache, self._network) if self._with_copies else None,
@@ -151,8 +149,6 @@ class EditedCode:
             daemon_requests.respond(control.store, self._request_id, answer)
 
     def _compare(self) -> Iterator[Code]:
-        from flowctl.services.networks.edited_files import Code
-
         for loaded in codefiles.read_loaded(self._workers):
             present = watched_files.read(loaded.source) if loaded.network == self._network else None
             if present is not None:

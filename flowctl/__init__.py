@@ -3,24 +3,24 @@
 The public names are imported on first use, so `import flowctl` is fast.
 """
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from flowctl.authoring import Route
-    from flowctl.client import Flow, LocalFlow, funnel, parallel, pipeline, segment
-    from flowctl.errors import CallFailed, FlowError, TimedOut
-    from flowctl.portable.formats.failure_values import Failure
-    from flowctl.portable.formats.file_copies import FileCopy
-    from flowctl.portable.tasks.app import App, Context, Task
-    from flowctl.portable.tasks.approvals import Approved
-    from flowctl.portable.tasks.attempts import Fail, Retry
-    from flowctl.portable.tasks.compositions import Composition
-    from flowctl.portable.tasks.handles import Handle
-    from flowctl.portable.tasks.pending_approvals import PendingApproval
-    from flowctl.portable.tasks.run_summaries import RunSummary
-    from flowctl.portable.tasks.runs import DeletedCalls, Run
-    from flowctl.portable.tasks.schedules import ScheduleSummary
-    from flowctl.portable.tasks.sending import Dispatcher
+from flowctl import portable
+lazy from flowctl.authoring import Route
+lazy from flowctl.base import added_modules
+lazy from flowctl.client import Flow, LocalFlow, funnel, parallel, pipeline, segment
+lazy from flowctl.client.tasks import CLUSTER as _CLUSTER
+lazy from flowctl.errors import CallFailed, FlowError, TimedOut
+lazy from flowctl.portable.formats.failure_values import Failure
+lazy from flowctl.portable.formats.file_copies import FileCopy
+lazy from flowctl.portable.tasks.app import App, Context, Task
+lazy from flowctl.portable.tasks.approvals import Approved
+lazy from flowctl.portable.tasks.attempts import Fail, Retry
+lazy from flowctl.portable.tasks.compositions import Composition
+lazy from flowctl.portable.tasks.handles import Handle
+lazy from flowctl.portable.tasks.pending_approvals import PendingApproval
+lazy from flowctl.portable.tasks.run_summaries import RunSummary
+lazy from flowctl.portable.tasks.runs import DeletedCalls, Run
+lazy from flowctl.portable.tasks.schedules import ScheduleSummary
+lazy from flowctl.portable.tasks.sending import Dispatcher
 
 __version__ = "0.9.0"
 __all__ = [
@@ -52,63 +52,12 @@ __all__ = [
     "segment",
 ]
 
-_PLACES = {
-    "App": "flowctl.portable.tasks.app",
-    "Approved": "flowctl.portable.tasks.approvals",
-    "CallFailed": "flowctl.errors",
-    "Composition": "flowctl.portable.tasks.compositions",
-    "Context": "flowctl.portable.tasks.app",
-    "DeletedCalls": "flowctl.portable.tasks.runs",
-    "Fail": "flowctl.portable.tasks.attempts",
-    "Failure": "flowctl.portable.formats.failure_values",
-    "FileCopy": "flowctl.portable.formats.file_copies",
-    "Flow": "flowctl.client",
-    "FlowError": "flowctl.errors",
-    "Handle": "flowctl.portable.tasks.handles",
-    "LocalFlow": "flowctl.client",
-    "PendingApproval": "flowctl.portable.tasks.pending_approvals",
-    "Retry": "flowctl.portable.tasks.attempts",
-    "Route": "flowctl.authoring",
-    "Run": "flowctl.portable.tasks.runs",
-    "RunSummary": "flowctl.portable.tasks.run_summaries",
-    "ScheduleSummary": "flowctl.portable.tasks.schedules",
-    "Task": "flowctl.portable.tasks.app",
-    "TimedOut": "flowctl.errors",
-    "funnel": "flowctl.client",
-    "parallel": "flowctl.client",
-    "pipeline": "flowctl.client",
-    "segment": "flowctl.client",
-}
-"""The module of each public name."""
-
-
-def __getattr__(name: str) -> object:
-    if name not in _PLACES:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from importlib import import_module
-
-    value = getattr(import_module(_PLACES[name]), name)
-    globals()[name] = value
-    return value
-
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__})
-
 
 def _load_cluster_dispatcher() -> Dispatcher:
-    from flowctl.client.tasks import CLUSTER
-
-    return CLUSTER
+    return _CLUSTER
 
 
 # In an executor, `agentd/runtime/authoring.py` supplies the `portable` of the executor's release.
-# It corrects `_PLACES` during this import, which must therefore come last.
-from flowctl import portable  # noqa: E402
-
-# An assignment, not a call: in an executor, `portable` may be that of an older release.
 portable.load_cluster_dispatcher = _load_cluster_dispatcher
 if not portable.__path__[0].startswith(__path__[0]):
-    from flowctl.base import added_modules
-
     added_modules.install()

@@ -3,6 +3,10 @@
 import gc
 import sys
 
+lazy from flowctl.base import distributions, exit_codes
+lazy from flowctl.cli.app import run
+lazy from flowctl.errors import Misconfigured
+
 _STARTUP_OBJECTS = 200_000
 """Objects after which the first garbage collection runs; the imports of a command create fewer."""
 
@@ -24,9 +28,6 @@ def _defer_first_collection() -> None:
 
 def _require_cluster() -> None:
     """Exit if only flowctl-client is installed, which lacks the packages of the command line."""
-    from flowctl.base import distributions, exit_codes
-    from flowctl.errors import Misconfigured
-
     try:
         distributions.require_cluster("the command flowctl")
     except Misconfigured as error:
@@ -38,7 +39,6 @@ def main() -> None:
     """Run the command line."""
     _defer_first_collection()
     _require_cluster()
-    from flowctl.cli.app import run
 
     try:
         run()

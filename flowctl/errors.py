@@ -8,6 +8,7 @@ with `from`.
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Literal
+lazy import pickle
 
 SendOutcome = Literal["accepted", "unconfirmed", "unsent"]
 GivenUp = Literal["", "call", "run"]
@@ -113,7 +114,6 @@ class _Cause:
     def __reduce__(self) -> tuple[Any, ...]:
         if self.error is None:
             return _Cause, (None,)
-        import pickle
 
         text = f"{type(self.error).__name__}: {self.error}"
         try:
@@ -123,8 +123,6 @@ class _Cause:
 
 
 def _read_cause(pickled: bytes, text: str) -> _Cause:
-    import pickle
-
     try:
         return _Cause(pickle.loads(pickled))
     except Exception:  # noqa: BLE001 - as above; the error itself must be restored

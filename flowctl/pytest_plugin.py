@@ -9,15 +9,14 @@ from collections.abc import Generator, Iterator
 from contextlib import ExitStack
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 import pytest
 
 from flowctl.base.config import cluster_use
 from flowctl.portable.tasks import sending
-
-if TYPE_CHECKING:
-    from flowctl.client import LocalFlow
+lazy from flowctl.client import LocalFlow
+lazy from flowctl.errors import CallFailed
 
 _MARKER = "flowctl_cluster"
 _ORDERS = "--flowctl-orders"
@@ -143,8 +142,6 @@ def pytest_exception_interact(node: pytest.Item, call: pytest.CallInfo[object]) 
     if not (call.excinfo and node.config.getoption("usepdb", False)):
         return
 
-    from flowctl.errors import CallFailed
-
     error = call.excinfo.value
     if not (isinstance(error, CallFailed) and error.__cause__):
         return
@@ -165,8 +162,6 @@ def _flowctl_seed(request: pytest.FixtureRequest) -> int | None:
 @pytest.fixture
 def local_flow(request: pytest.FixtureRequest, _flowctl_seed: int | None) -> Iterator[LocalFlow]:
     """Run the tasks that the test sends, and all that follows from them, in its own process."""
-    from flowctl.client import LocalFlow
-
     with LocalFlow(seed=_flowctl_seed) as flow:
         request.node.stash[_FLOW] = flow
         yield flow

@@ -18,12 +18,13 @@ from flowctl.base.daemons.daemon_options import (
     read_timeouts,
 )
 from flowctl.base.daemons.hardening import hide
-from flowctl.base.lazy_modules import stop_deferring
+from flowctl.base.deferred_imports import load_own_modules
 from flowctl.errors import FlowError, Misconfigured
 from flowctl.services.control import open_control
 from schedulerd import features
 from schedulerd.daemon import Daemon
 from schedulerd.policy import Policy
+lazy from schedulerd.health import serve
 
 DESCRIPTION = (
     "Run a scheduler: the leading one places work on agents, runs schedules and raises alerts."
@@ -39,7 +40,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run a scheduler until SIGTERM or SIGINT; return the exit code."""
     options = command_line().parse_args(arguments)
     hide()
-    stop_deferring()
+    load_own_modules()
     try:
         # A network in the environment limits what users see, never what is scheduled.
         chosen = replace(settings.load(), network="")
@@ -54,8 +55,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
         with open_control(chosen, name=f"schedulerd {options.name}") as control:
             daemon = Daemon(control, policy, options.name, observe=options.observe)
             if options.port:
-                from schedulerd.health import serve
-
                 serve(daemon, options.host, options.port, control.clock)
             _listen(daemon)
             daemon.run()

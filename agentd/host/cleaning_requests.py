@@ -8,10 +8,16 @@ from typing import TYPE_CHECKING
 from flowctl.base import decoding
 from flowctl.errors import FlowError
 from flowctl.model.cluster.requests import CacheQuery, ImageQuery, Request, RequestKind
+lazy from flowctl.services import daemon_requests
+lazy from flowctl.services.maintenance.host_cleaning import (
+    CACHES,
+    IMAGES,
+    CleaningAnswer,
+    permitted_age,
+)
 
 if TYPE_CHECKING:
     from flowctl.services.control import Control
-    from flowctl.services.maintenance.host_cleaning import CleaningAnswer
 
 _log = logging.getLogger(__name__)
 FindImages = Callable[[float, bool], list[str]]
@@ -36,8 +42,6 @@ class CleaningResponse:
 
     def respond(self, control: Control) -> None:
         """Start the thread, and report what it has found."""
-        from flowctl.services import daemon_requests
-
         if self._thread is None:
             self._thread = threading.Thread(
                 target=self._run, args=self._read_order(control), name="cleaning", daemon=True
@@ -49,8 +53,6 @@ class CleaningResponse:
 
     def _read_order(self, control: Control) -> tuple[str, float, bool]:
         """Return the kind, the age, and whether an administrator has permitted the removal."""
-        from flowctl.services.maintenance.host_cleaning import CACHES, IMAGES, permitted_age
-
         body = self._request.body
         if self._request.kind is RequestKind.UNUSED_IMAGES:
             kind, age = IMAGES, decoding.decode(body, ImageQuery).images_unused_for
@@ -61,8 +63,6 @@ class CleaningResponse:
         return kind, permitted or age, permitted > 0
 
     def _run(self, kind: str, age: float, is_removal: bool) -> None:
-        from flowctl.services.maintenance.host_cleaning import CACHES, IMAGES, CleaningAnswer
-
         try:
             images = self._find_images(age, is_removal) if kind == IMAGES else []
             folders = self._find_folders(age, is_removal) if kind == CACHES else {}

@@ -20,6 +20,7 @@ from flowctl.base.system import entry_points
 from flowctl.base.system.files import write_atomically
 from flowctl.extensions.kinds import CHECK, FACTS, KINDS
 from flowctl.model.cluster.extensions import HostExtension
+lazy from flowctl.extensions.process import ExtensionFailed, ExtensionProcess
 
 _log = logging.getLogger(__name__)
 INTERVALS = {CHECK.name: 5.0, FACTS.name: 30.0}
@@ -61,8 +62,6 @@ class HostExtensions:
         return tuple(self._states.values())
 
     def _run(self, state: HostExtension) -> None:
-        from flowctl.extensions.process import ExtensionFailed, ExtensionProcess
-
         keep_capabilities()
         process = ExtensionProcess(KINDS[state.kind], state.name)
         streak = 0

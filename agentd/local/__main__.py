@@ -21,6 +21,7 @@ from flowctl.base.config.settings import load
 from flowctl.errors import FlowError
 from flowctl.model.local_run import Ending, LocalRunRequest, read, write
 from flowctl.services.local.prompt_marker import set_marker
+lazy from agentd.local.comparison import compare
 
 INTERRUPTED = 130
 
@@ -75,8 +76,6 @@ def _run(local: LocalControl, run_request: LocalRunRequest, file: Path) -> Endin
 
 
 def _compare(local: LocalControl, run_request: LocalRunRequest, _file: Path) -> Ending:
-    from agentd.local.comparison import compare
-
     compare(local, run_request)
     return Ending()
 

@@ -8,7 +8,7 @@ from typing import NamedTuple, cast
 from agentd.local.memory_broker import MemoryBroker
 from agentd.local.simulated_clock import SimulatedClock
 from flowctl.base.config.settings import Settings
-from flowctl.base.lazy_modules import stop_deferring
+from flowctl.base.deferred_imports import load_own_modules
 from flowctl.broker.base import Broker
 from flowctl.services.control import Control, LazyBroker, open_control
 
@@ -27,7 +27,7 @@ def open_local(settings: Settings, *, follows_system: bool = True) -> Iterator[L
 
     See `SimulatedClock` for `follows_system`.
     """
-    stop_deferring()  # the folders of processors will come first in `sys.path`
+    load_own_modules()  # the folders of processors will come first in `sys.path`
     clock = SimulatedClock(follows_system=follows_system)
     broker = MemoryBroker(clock)
     lazy_broker = LazyBroker(lambda: cast("Broker", broker))

@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from packaging.utils import canonicalize_name
+lazy import tomlkit
 
 from agentd.provisioning import build_settings, local_packages
 from agentd.provisioning.allowed_sources import check_locked
@@ -331,8 +332,6 @@ class ProjectInstallation:
         return build_settings.of_uv(settings, versions)
 
     def _install_mirrored(self, pins: Sequence[str]) -> None:
-        import tomlkit  # takes time
-
         for has_hash in (True, False):  # pip refuses lines with and without hashes in one file
             if not (lines := [line for line in pins if ("--hash=" in line) == has_hash]):
                 continue
@@ -459,8 +458,6 @@ class ProjectInstallation:
 
     def _edit(self, file: str, change: Callable[[dict[str, Any]], None]) -> None:
         """Change a TOML file of the copy."""
-        import tomlkit  # takes time
-
         table = self._read(file)
         change(table)
         if table != self._read(file):

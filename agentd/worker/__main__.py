@@ -8,9 +8,9 @@ if __name__ == "__main__":
     # start.
     gc.disable()
     from agentd.worker.main import main
-    from flowctl.base.lazy_modules import stop_deferring
+    from flowctl.base.deferred_imports import load_own_modules
 
-    stop_deferring()
+    load_own_modules()
     gc.freeze()
     gc.enable()
     sys.exit(main(sys.argv[1:]))

@@ -16,6 +16,7 @@ from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import process_name
 from flowctl.model.cluster.requests import RequestKind
 from flowctl.services.control import Control
+lazy from flowctl.services.daemon_requests import respond
 
 log = logging.getLogger(__name__)
 
@@ -46,7 +47,6 @@ class BackupReporter:
         self.is_pending = request not in ("", self._answered)
         if not self.is_pending:
             return
-        from flowctl.services.daemon_requests import respond
 
         try:
             received = self._control.broker.take_received()

@@ -41,7 +41,7 @@ from agentd.worker.main import run
 from flowctl.base import decoding
 from flowctl.base.config.settings import Settings, load
 from flowctl.base.daemons.hardening import hide
-from flowctl.base.lazy_modules import stop_deferring
+from flowctl.base.deferred_imports import load_own_modules
 from flowctl.base.system import procfs
 from flowctl.services.control import Control, open_control
 
@@ -116,7 +116,7 @@ def _run_worker(request: ForkRequest, connection: socket.socket, line: int) -> N
 
 def _do_first_uses() -> None:
     """Import the modules, analyse the types and write the SQL that a worker's first call needs."""
-    stop_deferring()
+    load_own_modules()
     settings = load()
 
     with open_control(settings) as control:

@@ -11,8 +11,8 @@ from flowctl.errors import Denied, NotFound, TimedOut, TooLarge
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.access import Right, Token
 from flowctl.model.ids import CallId, is_id
-from flowctl.services.access import tokens
 from flowctl.services.calls.known_access import KnownAccess
+lazy from flowctl.services.access import tokens
 
 
 @dataclass(frozen=True, slots=True)

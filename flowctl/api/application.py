@@ -35,7 +35,7 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.networks import webhooks
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.control import check_servers
-from flowctl.services.networks import sockets
+lazy from flowctl.services.networks import sockets
 
 _log = logging.getLogger(__name__)
 _PAGE = Path(__file__).parent / "page" / "index.html"

@@ -19,7 +19,7 @@ from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
 from flowctl.model.calls.approvals import MAX_COMMENT, Approval, Verdict
 from flowctl.model.cluster.access import Right
 from flowctl.output.render.calls.approvals import value_text
-from flowctl.services.calls import approvals
+lazy from flowctl.services.calls import approvals
 
 _VERDICTS = {"approve": Verdict.APPROVED, "reject": Verdict.REJECTED}
 _FORM_LIMITS = Limits(body=64_000)

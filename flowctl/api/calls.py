@@ -38,20 +38,20 @@ from flowctl.model.networks.flow import Socket
 from flowctl.output.render.basics.table import VERSION, builtin
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.tasks.run_summaries import RunSummary
-from flowctl.services.calls import calls, cancellations, http_bodies, queued, run_summaries
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.calls.replies import PendingCall
 from flowctl.services.calls.results import RecordedCall
 from flowctl.services.calls.streams import StreamReader, is_stream
-from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues, sockets
 from flowctl.services.object_names import scope
 from flowctl.services.outages import sending
-from flowctl.services.records import send_warnings
-from flowctl.services.runs import tagged_cancellations
 from flowctl.services.values.payloads import content
+lazy from flowctl.services.calls import calls, cancellations, http_bodies, queued, run_summaries
+lazy from flowctl.services.cluster import health
+lazy from flowctl.services.networks import renamed_queues, sockets
+lazy from flowctl.services.records import send_warnings
+lazy from flowctl.services.runs import tagged_cancellations
 
 _WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*(\d+)", re.IGNORECASE)
 _ASYNC = re.compile(r"(?:^|,)\s*respond-async\s*(?:,|;|$)", re.IGNORECASE)

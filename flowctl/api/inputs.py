@@ -17,8 +17,8 @@ from flowctl.model.calls.messages import Payload
 from flowctl.model.networks.flow import Socket
 from flowctl.recipe.load import input_checks
 from flowctl.recipe.syntax.json_schema import Violation
-from flowctl.services.calls import http_bodies
 from flowctl.services.calls.http_bodies import UnsupportedType
+lazy from flowctl.services.calls import http_bodies
 
 _MAX_NAME = 250
 """Characters of the name of an argument: it travels in a header."""

@@ -31,14 +31,14 @@ from flowctl.output.render.basics.table import VERSION, Document, Table, builtin
 from flowctl.output.render.calls.failures import explanations
 from flowctl.output.render.calls.found_runs import found_table
 from flowctl.recipe.syntax.times import moment
-from flowctl.services.calls import failed_calls, failures
 from flowctl.services.control import Control
-from flowctl.services.logs import logs, remote_logs
 from flowctl.services.object_names import scope
-from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.records.tagged_lines import with_tags
-from flowctl.services.runs import found_runs as search
+lazy from flowctl.services.calls import failed_calls, failures
+lazy from flowctl.services.logs import logs, remote_logs
+lazy from flowctl.services.queues import queues
+lazy from flowctl.services.runs import found_runs as search
 
 MAX_ROWS = 1000
 ROWS = 100

@@ -16,7 +16,7 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.output.render.basics.table import single
 from flowctl.output.render.networks.rollouts import rollout_sheet
-from flowctl.services.networks import rollouts
+lazy from flowctl.services.networks import rollouts
 
 
 def rollout_routes(session: ClientSession) -> list[Route]:

@@ -25,11 +25,11 @@ from flowctl.model.calls.call_events import Mark, parse_mark
 from flowctl.model.calls.values import JSON, NULL, Value, unmarked_value
 from flowctl.model.cluster.event_documents import EventDocument
 from flowctl.portable.formats.references import MARK
-from flowctl.services.calls import calls
 from flowctl.services.calls.streams import StreamReader
 from flowctl.services.control import Control
-from flowctl.services.records import stream
 from flowctl.services.values.payloads import self_contained
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.records import stream
 
 _PAUSE = 0.25
 _SIGN = 15.0

@@ -23,10 +23,10 @@ from flowctl.errors import FlowError, Misconfigured, NotFound, PublishFailed
 from flowctl.model.calls.webhook_signatures import InvalidSignature
 from flowctl.model.networks.flow import Socket
 from flowctl.services.access.secret_keys import PrivateKeys
-from flowctl.services.calls import calls, http_bodies, webhooks
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.outages import sending
-from flowctl.services.records import keys, send_warnings
+lazy from flowctl.services.calls import calls, http_bodies, webhooks
+lazy from flowctl.services.records import keys, send_warnings
 
 _log = logging.getLogger(__name__)
 _TIMEOUT = 8.0

@@ -20,10 +20,8 @@ from flowctl.authoring.values import (
     import_location,
     network_values,
 )
-from flowctl.base.text import path_text
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import SocketName, processor_of
-from flowctl.model.calls import field_paths
 from flowctl.model.networks.nodes import SOURCELESS, ProcessorType
 from flowctl.portable.converters.record_types import check_names
 from flowctl.portable.converters.scalar_types import Mismatch
@@ -31,6 +29,8 @@ from flowctl.portable.tasks.app import App, Task
 from flowctl.portable.tasks.events import Event
 from flowctl.portable.tasks.options import NetworkOptions, ProcessorOptions, SocketOptions
 from flowctl.portable.tasks.signatures import schema_text
+lazy from flowctl.base.text import path_text
+lazy from flowctl.model.calls import field_paths
 
 _NETWORK_KEYS = NetworkOptions.__optional_keys__
 _PROCESSOR_KEYS = ProcessorOptions.__optional_keys__ - SocketOptions.__optional_keys__

@@ -13,12 +13,12 @@ from typing import Any
 from flowctl.authoring.positions import of_plug, of_task
 from flowctl.authoring.schema_fit import Schema, misfit, obstacle
 from flowctl.authoring.step_uses import is_step_of
-from flowctl.model.calls import field_paths
 from flowctl.portable.converters.conversion import list_of
 from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.tasks.app import App, Task
 from flowctl.portable.tasks.signatures import schema_of
 from flowctl.portable.tasks.steps import NOT_DEBOUNCED, NOT_JOINED
+lazy from flowctl.model.calls import field_paths
 
 _MANY = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 _NOT_FOR_STEPS = {"debounce": NOT_DEBOUNCED, "join": NOT_JOINED}

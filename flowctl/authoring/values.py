@@ -12,9 +12,9 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from flowctl.authoring.decorators import NETWORK, PLUGS, PROCESSOR, SOCKET, Edge, Mark
-from flowctl.base.text import path_text
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import socket_name
+lazy from flowctl.base.text import path_text
 
 Values = dict[str, Any]
 CANVASES = frozenset({"pipeline", "parallel", "funnel", "segment"})

@@ -6,11 +6,15 @@ from typing import cast
 
 from flowctl.base.config.passwords import Candidates
 from flowctl.base.config.settings import redact
-from flowctl.base.lazy_modules import deferring
 from flowctl.base.system.files import path_in_url
 from flowctl.broker.base import Broker
 from flowctl.errors import Misconfigured
 from flowctl.model.addresses import QueueName
+lazy from flowctl.base.system import platforms
+lazy from flowctl.base.system.write_lock import check_sqlite
+lazy from flowctl.broker.embedded.absent import AbsentBroker
+lazy from flowctl.broker.embedded.broker import EmbeddedBroker
+lazy from flowctl.broker.rabbit.broker import RabbitBroker
 
 CONNECT_TIMEOUT = 15.0
 """Default seconds that a request waits for a connection."""
@@ -65,15 +69,8 @@ def embedded_path(url: str) -> Path:
 
 
 def _open_embedded(url: str, name: str, connect_timeout: float) -> Broker:
-    from flowctl.base.system import platforms
-
     if not platforms.HAS_DAEMONS:
-        from flowctl.broker.embedded.absent import AbsentBroker
-
         return cast("Broker", AbsentBroker())
-
-    from flowctl.base.system.write_lock import check_sqlite
-    from flowctl.broker.embedded.broker import EmbeddedBroker
 
     check_sqlite()
     return EmbeddedBroker(embedded_path(url), name=name, connect_timeout=connect_timeout)
@@ -87,9 +84,6 @@ def _open_rabbit(
     is_ordered: Callable[[QueueName], bool],
     may_have_delayed: Callable[[], bool],
 ) -> Broker:
-    with deferring("asyncio"):  # pika imports it for an adapter that is not used here
-        from flowctl.broker.rabbit.broker import RabbitBroker
-
     return RabbitBroker(
         url,
         name=name,

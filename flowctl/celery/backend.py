@@ -16,7 +16,7 @@ from flowctl.model.ids import is_id
 from flowctl.portable.celery.entries import Entry, TaskRecord
 from flowctl.portable.celery.other_brokers import overriding_url
 from flowctl.portable.celery.states import RecordBackend
-from flowctl.services.calls import task_records
+lazy from flowctl.services.calls import task_records
 
 
 class Backend(RecordBackend):

@@ -5,14 +5,13 @@ from functools import cache
 from typing import Any
 
 from flowctl.portable.celery.other_brokers import uses_flowctl
+lazy from flowctl.portable.celery import beat
 
 log = logging.getLogger("celery.beat")
 
 
 def skip_scheduled_entries(sender: Any, **_: Any) -> None:
     """Handle `beat_init`: send only the entries that are not in the application's settings."""
-    from flowctl.portable.celery import beat
-
     app = sender.app
     scheduler = sender.scheduler
     if isinstance(sender, beat.ExecutorService) or not uses_flowctl(app):

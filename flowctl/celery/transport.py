@@ -36,9 +36,10 @@ from flowctl.portable.celery.names import call_id_of
 from flowctl.portable.celery.other_brokers import uses_flowctl
 from flowctl.portable.celery.publishing import TaskMessage
 from flowctl.portable.celery.states import RecordBackend
-from flowctl.services.calls import calls
 from flowctl.services.calls.publishing import publish
 from flowctl.services.outages import sending
+lazy from flowctl.services.calls import calls, cancellations, celery_control
+lazy from flowctl.services.queues import celery_queues
 
 _encode = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
 _SENDING_MODULES = ("celery.app.base", "celery.app.control")
@@ -203,8 +204,6 @@ class Channel(channel.Channel):
 
     def control(self, command: dict[str, Any]) -> dict[str, Any]:
         """Answer a command of `app.control` from the state of the cluster."""
-        from flowctl.services.calls import cancellations, celery_control  # few senders need them
-
         if command["method"] == "ping":  # without the broker, no worker is of use
             probes.check_servers(self.transport.client.connect_timeout, Outage)
         control = CLUSTER.session.control
@@ -221,8 +220,6 @@ class Channel(channel.Channel):
 
     def count(self, queue: str) -> tuple[int, int] | None:
         """Return the numbers of a queue from the backlog."""
-        from flowctl.services.queues import celery_queues  # few senders need it
-
         try:
             network = CLUSTER.network(self.application(""))
             return celery_queues.count(CLUSTER.session.control, network, queue)
@@ -230,8 +227,6 @@ class Channel(channel.Channel):
             raise_outage(error)
 
     def _purge(self, queue: str) -> int:
-        from flowctl.services.calls import celery_control  # few senders need it
-
         try:
             network = CLUSTER.network(self.application(""))
             return celery_control.purge(CLUSTER.session.control, network, queue)

@@ -24,6 +24,9 @@ from flowctl.cli.frame.report import out_of_memory, report_crash, report_error, 
 from flowctl.cli.frame.session import BEFORE_COMMAND, Session, session_of
 from flowctl.cli.frame.streams import is_unwritable, mute, open_all
 from flowctl.errors import FlowError
+lazy from flowctl import __version__
+lazy from flowctl.cli.frame.completion import complete_context
+lazy from flowctl.cli.ssh import forwarding, host
 
 
 class Root(LazyGroup):
@@ -44,8 +47,6 @@ app = typer.Typer(
 
 
 def _contexts(incomplete: str) -> list[str]:
-    from flowctl.cli.frame.completion import complete_context
-
     return complete_context(incomplete)
 
 
@@ -147,8 +148,6 @@ def root(
     )
     ctx.obj = Session(flags)
     if version:
-        from flowctl import __version__
-
         typer.echo(f"flowctl {__version__}")
         raise typer.Exit
     if ctx.invoked_subcommand is None:
@@ -164,8 +163,6 @@ def run(line: Sequence[str] | None = None) -> NoReturn:
     if "_FLOWCTL_COMPLETE" in os.environ:
         command.main(words, prog_name="flowctl", complete_var="_FLOWCTL_COMPLETE")
     if words[:1] == [ssh_calls.OPTION]:
-        from flowctl.cli.ssh import host
-
         sys.exit(host.serve(words[1:], lambda line: _leave(_run_guarded(command, line))))
     sys.exit(_leave(_run_guarded(command, words)))
 
@@ -174,8 +171,6 @@ def _choose_machine(words: list[str], ctx: typer.Context) -> None:
     """In a context with `ssh`, run the command on its host instead of here."""
     session = session_of(ctx)
     if CLIENT_CONTEXT in os.environ:
-        from flowctl.cli.ssh import host
-
         host.begin(session)
         return
     try:
@@ -183,8 +178,6 @@ def _choose_machine(words: list[str], ctx: typer.Context) -> None:
     except FlowError:  # reported by the commands that need the settings
         return
     if settings.ssh:
-        from flowctl.cli.ssh import forwarding
-
         forwarding.forward(ctx, words)
 
 

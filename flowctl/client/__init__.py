@@ -18,17 +18,12 @@ uses, so both do the same; `docs/reference/client.md` shows all of it.
 - `session` is an opened state and broker, `values` takes Python values to messages and back
 """
 
-from typing import TYPE_CHECKING
-
-from flowctl.base.lazy_modules import load_on_first_use
-
-if TYPE_CHECKING:
-    from flowctl.client.flow import Flow
-    from flowctl.client.handles import Handle, Trace
-    from flowctl.client.local import LocalRun
-    from flowctl.client.local_flow import LocalFlow
-    from flowctl.client.patterns import Pattern, funnel, parallel, pipeline, segment
-    from flowctl.client.sockets import Processor, Socket
+lazy from flowctl.client.flow import Flow
+lazy from flowctl.client.handles import Handle, Trace
+lazy from flowctl.client.local import LocalRun
+lazy from flowctl.client.local_flow import LocalFlow
+lazy from flowctl.client.patterns import Pattern, funnel, parallel, pipeline, segment
+lazy from flowctl.client.sockets import Processor, Socket
 
 __all__ = [
     "Flow",
@@ -44,21 +39,3 @@ __all__ = [
     "pipeline",
     "segment",
 ]
-
-_PLACES = {
-    "Flow": "flow",
-    "Handle": "handles",
-    "LocalFlow": "local_flow",
-    "LocalRun": "local",
-    "Pattern": "patterns",
-    "Processor": "sockets",
-    "Socket": "sockets",
-    "Trace": "handles",
-    "funnel": "patterns",
-    "parallel": "patterns",
-    "pipeline": "patterns",
-    "segment": "patterns",
-}
-"""The module of each public name."""
-
-load_on_first_use(__name__, _PLACES)

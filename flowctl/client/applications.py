@@ -43,6 +43,7 @@ from flowctl.services.control import current_revision
 from flowctl.services.networks.sockets import of_applications
 from flowctl.services.object_names import environment_of
 from flowctl.services.outages import LastKnown, needing_database
+lazy from flowctl.base.system.polling import poll
 
 _REPORT_TIMEOUT = 30.0
 _REPORT_PAUSE = 0.25
@@ -174,7 +175,6 @@ class ApplicationCluster[App](ABC):
             self._by_original(self._networks()), app_name, self._original(parent), task
         ):
             return
-        from flowctl.base.system.polling import poll  # few senders need it
 
         now = self.session.control.clock.monotonic()
         self._report_due = self._report_due or now + _REPORT_TIMEOUT

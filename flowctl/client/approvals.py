@@ -16,9 +16,9 @@ from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.tasks.approvals import Approval
 from flowctl.portable.tasks.pending_approvals import PendingApproval, Tags
-from flowctl.services.calls import approvals
 from flowctl.services.control import Control
-from flowctl.services.records import tags as run_tags
+lazy from flowctl.services.calls import approvals
+lazy from flowctl.services.records import tags as run_tags
 
 Opening = Callable[[], AbstractContextManager[tuple[Control, Socket]]]
 """Gives the cluster and the socket of the approval, for one operation."""

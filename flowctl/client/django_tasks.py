@@ -8,9 +8,9 @@ from flowctl.client.values import arguments
 from flowctl.errors import StateUnavailable
 from flowctl.model.calls.messages import SendOptions
 from flowctl.portable.django.messages import Enqueued, TaskState
-from flowctl.services.calls import calls, django_results
 from flowctl.services.calls.publishing import publish
 from flowctl.services.outages import sending
+lazy from flowctl.services.calls import calls, django_results
 
 _ENTRY_TIMEOUT = 2.0
 

@@ -12,8 +12,6 @@ from msgspec import structs
 from flowctl.base.config.cluster_use import note_use
 from flowctl.base.config.settings import load
 from flowctl.base.text.environments import in_environment
-from flowctl.client import local
-from flowctl.client import rollouts as rollout_handles
 from flowctl.client.cut_warnings import warn_if_cut
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.patterns import Pattern
@@ -21,26 +19,39 @@ from flowctl.client.session import ClientSession
 from flowctl.client.sockets import Processor, Socket
 from flowctl.client.values import Duration, delay_seconds, timeout_seconds
 from flowctl.errors import InvalidInput
-from flowctl.model.calls import tags as run_tags
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
 from flowctl.model.cuts import Bounded, bounded
 from flowctl.model.states import CallStatus
-from flowctl.recipe.syntax import times
-from flowctl.services.calls import calls, canvases, failed_calls, failures
-from flowctl.services.cluster import processors
-from flowctl.services.local import comparisons
-from flowctl.services.maintenance import database
-from flowctl.services.networks import (
+lazy from flowctl.base import distributions
+lazy from flowctl.client import local
+lazy from flowctl.client import rollouts as rollout_handles
+lazy from flowctl.model.calls import run_queries
+lazy from flowctl.model.calls import tags as run_tags
+lazy from flowctl.recipe.syntax import times
+lazy from flowctl.services.calls import calls, canvases, failed_calls, failures
+lazy from flowctl.services.cluster import processors
+lazy from flowctl.services.local import comparisons
+lazy from flowctl.services.maintenance import database
+lazy from flowctl.services.networks import (
     applying,
     python_flows,
     recipe_reading,
+    release_checks,
     sockets,
+    unattended_releases,
     webhook_addresses,
 )
-from flowctl.services.records import call_selectors
-from flowctl.services.runs import found_runs, replay_plans, replay_sending, tagged_cancellations
-from flowctl.services.waits import waits
+lazy from flowctl.services.records import call_selectors
+lazy from flowctl.services.runs import (
+    found_runs,
+    replay_plans,
+    replay_sending,
+    run_list,
+    tagged_cancellations,
+    tagged_deletions,
+)
+lazy from flowctl.services.waits import waits
 
 if TYPE_CHECKING:
     from flowctl.model.calls.causes import Explanation
@@ -211,9 +222,6 @@ class Flow:
         `list_runs(waits="approval")` returns those that wait for a decision. `task`, `since` and
         `before` apply to the first call of a run. It logs a warning if runs may be missing.
         """
-        from flowctl.model.calls import run_queries  # a send does not need them
-        from flowctl.services.runs import run_list
-
         if limit < 1:
             raise InvalidInput(f"invalid limit {limit}", remedy="give a positive number")
         control = self._session.control
@@ -269,8 +277,6 @@ class Flow:
 
     def delete_calls(self, tags: call_selectors.Tags, *, force: bool = False) -> DeletedCalls:
         """Delete the records of the ended runs with these tags, as `App.delete_calls` does."""
-        from flowctl.services.runs import tagged_deletions  # a send does not need it
-
         return tagged_deletions.delete(self._session.control, run_tags.selector(tags), force=force)
 
     def replay_calls(
@@ -365,7 +371,6 @@ class Flow:
                 `wait`, a processor cannot start; the commit is that of a late pipeline.
         """
         _require_cluster("Flow.apply")
-        from flowctl.services.networks import release_checks, unattended_releases
 
         control = self._session.control.with_comment(comment)
         database.require_own_schema(control)
@@ -488,8 +493,6 @@ class Flow:
 
 
 def _require_cluster(part: str) -> None:
-    from flowctl.base import distributions  # a send does not need it
-
     distributions.require_cluster(part)
 
 

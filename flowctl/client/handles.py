@@ -11,14 +11,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from flowctl.base.clock import within
-from flowctl.client import cut_warnings
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
 from flowctl.client.values import Duration, timeout_seconds, value_of
 from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut, Unavailable
 from flowctl.model.addresses import address_of
-from flowctl.model.calls import approvals as decisions
-from flowctl.model.calls import tags as tag_model
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.separate_runs import NO_SEPARATE_RUNS, SeparateRuns
 from flowctl.model.calls.values import NULL, Value
@@ -26,25 +23,31 @@ from flowctl.model.cuts import Bounded, bounded
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.output.render.calls import traces
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.tasks import handles
 from flowctl.portable.tasks.handles import DeclaredTask, T_co
-from flowctl.services import waiting
-from flowctl.services.calls import (
+from flowctl.services.calls.replies import PendingCall
+lazy from flowctl.client import cut_warnings
+lazy from flowctl.model.calls import approvals as decisions
+lazy from flowctl.model.calls import tags as tag_model
+lazy from flowctl.output.render.calls import traces
+lazy from flowctl.services import waiting
+lazy from flowctl.services.calls import (
     approvals,
     calls,
     cancellations,
     outcomes,
     queued,
     results,
+    run_summaries,
     streams,
 )
-from flowctl.services.calls.replies import PendingCall
-from flowctl.services.records import events, separate_runs, tags
-from flowctl.services.waits import waits
+lazy from flowctl.services.records import events, separate_runs, tags
+lazy from flowctl.services.runs import run_cancellations, run_results
+lazy from flowctl.services.runs.run_results import RunEnd
+lazy from flowctl.services.waits import waits
 
 if TYPE_CHECKING:
     from flowctl.model.calls.dropped_sends import DroppedSends
@@ -160,8 +163,6 @@ class Handle(handles.Handle[T_co]):
 
     def run_result[R](self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
         """Wait until all calls of its run have ended; return the result of a task in that run."""
-        from flowctl.services.runs import run_results  # its imports take time
-
         if not hasattr(task, "app"):
             raise InvalidInput(
                 f"`run_result` takes a task of an App, not {task!r}",
@@ -183,8 +184,6 @@ class Handle(handles.Handle[T_co]):
 
     def run_summary(self) -> RunSummary:
         """Return the status of its whole run, and how many of its parts are done."""
-        from flowctl.services.calls import run_summaries  # its imports take time
-
         try:
             summary = run_summaries.read(self._session.control, self.id)
         except NotFound:
@@ -200,8 +199,6 @@ class Handle(handles.Handle[T_co]):
         return await in_thread(self.run_summary)
 
     def _await_run(self, timeout: float | None) -> None:
-        from flowctl.services.runs.run_results import RunEnd
-
         control = self._session.control
         waiting.until(RunEnd(control, self.id).check, control.clock, timeout=timeout or 0.0)
 
@@ -372,8 +369,6 @@ class Handle(handles.Handle[T_co]):
 
     def cancel(self, *, run: bool = False) -> bool:
         """Cancel the call; waiting for its result then raises `CallFailed` of kind `cancelled`."""
-        from flowctl.services.runs import run_cancellations  # a send does not need it
-
         act = run_cancellations.cancel_run if run else cancellations.cancel
         return not act(self._session.control, self.id).unconfirmed
 

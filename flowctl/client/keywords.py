@@ -14,7 +14,7 @@ from flowctl.model.calls.messages import Payload
 from flowctl.model.networks.flow import Argument, Socket
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.services.control import Control
-from flowctl.services.networks import parameters
+lazy from flowctl.services.networks import parameters
 
 _POSITIONAL = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")
 

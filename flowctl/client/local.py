@@ -14,11 +14,12 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.local_run import Ending, LocalRunRequest, SocketInputs
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.portable.tasks.app import App
-from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
-from flowctl.services.local import imported_code, local, private_instances
-from flowctl.services.networks import embedded_recipes, recipe_reading
 from flowctl.services.networks.recipe_reading import Recipe
+lazy from agentd.local.shared_flow import SharedFlow
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.local import imported_code, local, private_instances
+lazy from flowctl.services.networks import embedded_recipes, python_flows, recipe_reading
 
 _Place = str | PathLike[str] | NetworkSpec | App | type
 Recipes = _Place | Sequence[_Place]
@@ -72,7 +73,6 @@ def read(
     """
     if isinstance(recipe, NetworkSpec) and not variables:
         return [recipe_reading.from_spec(recipe)]
-    from flowctl.services.networks import python_flows
 
     texts = {name: _variable_text(name, value) for name, value in (variables or {}).items()}
     return python_flows.read(recipe, variables=texts, control=control, warns=warns)
@@ -101,8 +101,6 @@ def read_one(
 
 
 def _serve(control: Control, run_request: LocalRunRequest) -> Ending:
-    from agentd.local.shared_flow import SharedFlow
-
     with closing(SharedFlow(control.settings, run_request)) as flow:
         warn_once(flow.load(run_request.network))
         flow.run()

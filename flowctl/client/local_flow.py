@@ -66,13 +66,23 @@ from flowctl.portable.tasks.attempts import Retry
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.handles import DeclaredTask
 from flowctl.recipe.load.embedding import entry
-from flowctl.services.calls import approvals, calls, canvases, handled_failures, outcomes
 from flowctl.services.calls.replies import PendingCall, PendingNetwork, to_pending_call
 from flowctl.services.control import Control
-from flowctl.services.local import imported_code, private_instances, run_recipe
-from flowctl.services.networks import embedded, embedded_recipes, sockets
 from flowctl.services.runs.run_results import RunEnd
 from flowctl.services.waiting import ConditionState
+lazy from agentd.local.shared_flow import LOCK, SharedFlow
+lazy from flowctl.client.schedules import ScheduleClient
+lazy from flowctl.services.calls import (
+    approvals,
+    argument_checks,
+    calls,
+    canvases,
+    handled_failures,
+    outcomes,
+    webhooks,
+)
+lazy from flowctl.services.local import imported_code, private_instances, run_recipe
+lazy from flowctl.services.networks import embedded, embedded_recipes, sockets
 
 _ALL = 1 << 30
 
@@ -127,8 +137,6 @@ class LocalFlow:
         """The calls whose state the test has read, or that a warning has named."""
 
     def __enter__(self) -> Self:
-        from agentd.local.shared_flow import LOCK, SharedFlow
-
         with ExitStack() as stack:
             settings = stack.enter_context(private_instances.private_home())
             private_instances.create_state(settings)
@@ -242,8 +250,6 @@ class LocalFlow:
             InvalidArguments: the body does not match the annotations, for which the server answers
                 422.
         """
-        from flowctl.services.calls import argument_checks, webhooks
-
         if not isinstance(body, bytes):
             body = body.encode() if isinstance(body, str) else payload(body).body
         socket = self._with_function(self._socket(webhook))
@@ -582,8 +588,6 @@ class _Dispatcher(sending.Dispatcher):
         return _LocalHandle(self._flow, recorded_call(call_id), *converters_of(task))
 
     def schedule_client(self, app: App, task: Task[..., Any] | None) -> Any:
-        from flowctl.client.schedules import ScheduleClient
-
         flow = self._flow
 
         @contextmanager

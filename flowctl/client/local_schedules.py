@@ -14,7 +14,7 @@ from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec
 from flowctl.model.networks.naming import nearest
 from flowctl.portable.celery.messages import BEAT_ENTRY, CELERY
 from flowctl.portable.tasks.app import Task
-from flowctl.services import task_lookup
+lazy from flowctl.services import task_lookup
 
 
 def with_schedules(spec: NetworkSpec, chosen: Collection[Task[..., Any] | str]) -> NetworkSpec:

@@ -4,8 +4,8 @@ from flowctl.client.session import ClientSession
 from flowctl.client.values import Duration, timeout_seconds
 from flowctl.model.cluster.evidence import Sides
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
-from flowctl.planning import rollout_reports
-from flowctl.services.networks import rollouts
+lazy from flowctl.planning import rollout_reports
+lazy from flowctl.services.networks import rollouts
 
 
 class RolloutHandle:

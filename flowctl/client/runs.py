@@ -20,10 +20,10 @@ from flowctl.portable.tasks.handles import Handle
 from flowctl.portable.tasks.pending_approvals import Tags
 from flowctl.portable.tasks.runs import DeletedCalls, Run
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
 from flowctl.services.object_names import present_scope
-from flowctl.services.records import keys
-from flowctl.services.runs import run_list, tagged_cancellations, tagged_deletions
+lazy from flowctl.services.networks import sockets
+lazy from flowctl.services.records import keys
+lazy from flowctl.services.runs import run_list, tagged_cancellations, tagged_deletions
 
 Opening = Callable[[], AbstractContextManager[Control]]
 """Gives the cluster, with the network of the app selected, for one operation."""

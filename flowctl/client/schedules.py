@@ -17,8 +17,8 @@ from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.tasks.app import App, Task
 from flowctl.portable.tasks.schedules import ScheduleSummary, UnsavedSchedule
 from flowctl.recipe.load import run_time_schedules
-from flowctl.services.calls import keyed_schedules
 from flowctl.services.control import Control
+lazy from flowctl.services.calls import keyed_schedules
 
 Opening = Callable[[], AbstractContextManager[tuple[Control, str, Socket | None]]]
 """Gives the cluster, the network, and the socket of the task if there is one, for one operation."""

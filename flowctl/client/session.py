@@ -20,12 +20,12 @@ from flowctl.base.text.environments import address_in
 from flowctl.errors import Refused
 from flowctl.model.addresses import address_of, has_network
 from flowctl.model.networks.flow import Socket
-from flowctl.services.calls import calls
 from flowctl.services.calls.replies import Requester
 from flowctl.services.control import Control, current_revision, open_control
-from flowctl.services.maintenance import database
-from flowctl.services.networks import sockets
 from flowctl.services.outages import LastKnown, needing_database
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.maintenance import database
+lazy from flowctl.services.networks import sockets
 
 FRESH = 1.0
 """Seconds for which a socket is cached."""

@@ -20,10 +20,10 @@ from flowctl.model.addresses import socket_name, split_name
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket as Record
-from flowctl.services.calls import backfills, calls, streams
 from flowctl.services.calls.replies import to_pending_call
-from flowctl.services.networks import sockets
 from flowctl.services.outages import sending
+lazy from flowctl.services.calls import backfills, calls, streams
+lazy from flowctl.services.networks import sockets
 
 
 class _Prepared(NamedTuple):

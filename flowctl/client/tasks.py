@@ -22,14 +22,17 @@ from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.tasks.app import App, Task
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.sending import Dispatcher, Request
-from flowctl.services.calls import calls, streams
 from flowctl.services.calls.replies import to_pending_call
 from flowctl.services.outages import needing_database, sending
+lazy from flowctl.authoring.apps import import_name_of_app
+lazy from flowctl.client.approvals import ApprovalClient
+lazy from flowctl.client.compositions import app_of, canvas_of
+lazy from flowctl.client.django_tasks import TASKS
+lazy from flowctl.client.runs import RunClient
+lazy from flowctl.client.schedules import ScheduleClient
+lazy from flowctl.services.calls import calls, keyed_schedules, streams
 
 if TYPE_CHECKING:
-    from flowctl.client.approvals import ApprovalClient
-    from flowctl.client.runs import RunClient
-    from flowctl.client.schedules import ScheduleClient
     from flowctl.portable.tasks.approvals import Approval
     from flowctl.services.control import Control
 
@@ -66,8 +69,6 @@ class ClusterDispatcher(Dispatcher):
         self, composition: Composition[Any], key: str, restart_failed: bool = False
     ) -> Handle[Any]:
         """Send a composition as a canvas; it is durable when this returns."""
-        from flowctl.client.compositions import app_of, canvas_of  # their imports take time
-
         with sending():
             session = self._session(app_of(composition))
             with needing_database(session.control, "a composition"):
@@ -121,7 +122,6 @@ class ClusterDispatcher(Dispatcher):
 
     def approval_client(self, approval: Approval[Any, Any]) -> ApprovalClient:
         """Return the object that lists and decides the calls of an approval."""
-        from flowctl.client.approvals import ApprovalClient  # its imports take time
 
         @contextmanager
         def opening() -> Iterator[tuple[Control, Socket]]:
@@ -132,8 +132,6 @@ class ClusterDispatcher(Dispatcher):
 
     def run_client(self, app: App) -> RunClient:
         """Return the object that finds, cancels and deletes the runs of an app."""
-        from flowctl.client.runs import RunClient  # its imports take time
-
         return RunClient(
             app,
             lambda: nullcontext(self._session(app).control),
@@ -142,8 +140,6 @@ class ClusterDispatcher(Dispatcher):
 
     def schedule_client(self, app: App, task: Task[..., Any] | None) -> ScheduleClient:
         """Return the object that manages the run-time schedules of an app, or of one task."""
-        from flowctl.client.schedules import ScheduleClient  # few senders need them
-        from flowctl.services.calls import keyed_schedules
 
         @contextmanager
         def opening() -> Iterator[tuple[Control, str, Socket | None]]:
@@ -160,8 +156,6 @@ class ClusterDispatcher(Dispatcher):
 
     def django_tasks(self) -> Any:
         """Return the connection for `django.tasks`."""
-        from flowctl.client.django_tasks import TASKS
-
         return TASKS
 
     def close(self, app: App) -> None:
@@ -209,8 +203,6 @@ def _find(
     try:
         return session.socket(task.socket, is_awaited=is_awaited)
     except NotFound as error:
-        from flowctl.authoring.apps import import_name_of_app
-
         environment = session.settings.environment_name
         remedy = f"run `{apply_command(environment)} {import_name_of_app(task.app)}`"
         place = environment and f" in environment {environment}"

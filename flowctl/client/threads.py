@@ -1,10 +1,9 @@
 """Runs the blocking steps of async methods, without making every sender import asyncio."""
 
 from collections.abc import Callable
+lazy import asyncio
 
 
 async def in_thread[**P, T](function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """Return the result of a function that runs in a thread of the event loop."""
-    import asyncio  # the running loop has imported it
-
     return await asyncio.to_thread(function, *args, **kwargs)

@@ -20,9 +20,12 @@ from flowctl.portable.formats.references import MARK
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.tasks.durations import to_delay, to_seconds
 from flowctl.portable.tasks.sending import Request
-from flowctl.services.calls import json_text
 from flowctl.services.control import Control
-from flowctl.services.values import payloads
+lazy from flowctl.portable.formats.snapshots import snapshot
+lazy from flowctl.portable.formats.value_files import placeholder
+lazy from flowctl.portable.tasks.compositions import refuse_endless
+lazy from flowctl.services.calls import json_text
+lazy from flowctl.services.values import payloads
 
 _REMEDY = "send JSON values, bytes, files, numpy arrays, or pandas, polars or Arrow tables"
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
@@ -90,8 +93,6 @@ def as_given(values: Iterable[object]) -> Iterator[object]:
     Raises:
         InvalidInput: the source seems endless, or a value is nested too deeply.
     """
-    from flowctl.portable.tasks.compositions import refuse_endless  # few senders need it
-
     return snapshots(refuse_endless(values, InvalidInput))
 
 
@@ -101,8 +102,6 @@ def snapshots(values: Iterable[object]) -> Iterator[object]:
     Raises:
         InvalidInput: a value is nested too deeply.
     """
-    from flowctl.portable.formats.snapshots import snapshot  # few senders need it
-
     for value in values:
         try:
             kept = snapshot(value)
@@ -116,8 +115,6 @@ def _check(value: object) -> tuple[bytes, bool]:
     try:
         return _encode(value).encode(), False
     except TypeError:
-        from flowctl.portable.formats.value_files import placeholder  # its imports take time
-
         return json.dumps(value, allow_nan=False, default=placeholder).encode(), True
 
 

@@ -1,5 +1,1 @@
 """Pure planning functions: a snapshot in, decisions out."""
-
-from flowctl.base.lazy_modules import load_on_first_use
-
-load_on_first_use(__name__)

@@ -9,9 +9,9 @@ from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus, Desired, ProcessorStatus
-from flowctl.planning import findings, liveness
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
 from flowctl.planning.shortage import MAKING_ROOM
+lazy from flowctl.planning import findings, liveness
 
 
 def needs_scheduler(processor: Processor) -> bool:

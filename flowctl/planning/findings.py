@@ -35,8 +35,8 @@ from flowctl.model.cluster.hosts import Host
 from flowctl.model.cuts import MOST_COUNTED
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus, Desired, WorkerStatus
-from flowctl.planning import extension_findings, written_copies
 from flowctl.planning.health import progress
+lazy from flowctl.planning import extension_findings, written_copies
 
 DEAD_LETTERS = "dead letters"
 PROGRESS = "progress"

@@ -15,7 +15,7 @@ from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.limits import Rate
 from flowctl.model.states import HALTED, Desired, ProcessorStatus
-from flowctl.planning import findings
+lazy from flowctl.planning import findings
 
 
 class Effect(Enum):

@@ -3,7 +3,3 @@
 Most functions take a `Control` (`control.py`). There is one folder for each subject; the modules
 beside them serve several subjects.
 """
-
-from flowctl.base.lazy_modules import load_on_first_use
-
-load_on_first_use(__name__)

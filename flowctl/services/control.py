@@ -15,6 +15,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn, cast
+lazy import socket
 
 from msgspec import structs
 
@@ -24,14 +25,18 @@ from flowctl.base.config.settings import Settings
 from flowctl.base.config.ssh_addresses import only_commands
 from flowctl.base.forking import Lock, ProcessBound, notice
 from flowctl.base.system import users
-from flowctl.base.text import environments
 from flowctl.errors import Denied, FlowError, StateUnavailable
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.access import DAEMONS, Account, Right, Role, Token
 from flowctl.model.cluster.journal import Author
 from flowctl.model.ids import new_id
 from flowctl.model.networks.commit import Checkout
-from flowctl.services import priority_broker, requested_queues
+lazy from flowctl.base.text import environments
+lazy from flowctl.broker.connect import open_broker
+lazy from flowctl.broker.network_scope import ScopedBroker
+lazy from flowctl.broker.rabbit.address import is_by_network
+lazy from flowctl.services import priority_broker, requested_queues
+lazy from flowctl.state.store import open_store
 
 if TYPE_CHECKING:
     from flowctl.broker.base import Broker
@@ -197,7 +202,6 @@ class Control:
         """The broker, opened at the first use."""
         if not self.networks:
             return self.lazy_broker.enter()
-        from flowctl.broker.network_scope import ScopedBroker
 
         return cast("Broker", ScopedBroker(self.lazy_broker.enter(), self.visible_names()))
 
@@ -356,8 +360,6 @@ def current_revision(control: Control) -> int:
 
 def current_user() -> str:
     """Return `user@host` of this process."""
-    import socket
-
     account = users.own_account()
     user = account.name if account else users.own_id()
     return f"{user}@{socket.gethostname()}"
@@ -379,8 +381,6 @@ def open_control(
     A broker that cannot be reached is an error after `connect_timeout` seconds. A worker names its
     agent in `worker_of`, and shares connections to Postgres with the other workers of that agent.
     """
-    from flowctl.state.store import open_store
-
     if settings.ssh:
         raise only_commands(settings.state)
     clock = clock or ClusterClock()
@@ -411,8 +411,6 @@ def without_cluster(settings: Settings) -> Control:
 def _open_broker(
     settings: Settings, name: str, connect_timeout: float, store: Store, clock: Clock
 ) -> Broker:
-    from flowctl.broker.connect import open_broker
-
     newer = partial(passwords.read_passwords, settings.paths.passwords, settings.broker)
     broker = open_broker(
         settings.broker,
@@ -423,12 +421,9 @@ def _open_broker(
         may_have_delayed=partial(_may_have_delayed, store),
     )
     broker = cast("Broker", priority_broker.PriorityBroker(broker, store, clock))
-    if settings.shared:
-        from flowctl.broker.rabbit.address import is_by_network
-
-        # Before `flowctl db migrate`, accounts of an earlier version read queues themselves.
-        if is_by_network(settings.broker) and _are_requests_checked(store):
-            return cast("Broker", requested_queues.RequestedQueues(broker, store, clock))
+    # Before `flowctl db migrate`, accounts of an earlier version read queues themselves.
+    if settings.shared and is_by_network(settings.broker) and _are_requests_checked(store):
+        return cast("Broker", requested_queues.RequestedQueues(broker, store, clock))
     return broker
 
 

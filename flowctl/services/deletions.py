@@ -10,22 +10,16 @@ from flowctl.errors import Denied, InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.networks.flow import Plug, Processor, Socket
-from flowctl.services import object_names
-from flowctl.services.access import accounts
-from flowctl.services.calls import calls
-from flowctl.services.cluster import fleet, processors, running_calls
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import (
-    affected,
-    environment_removal,
-    network_edits,
-    networks,
-    plugs,
-    recipes,
-    sockets,
-)
-from flowctl.services.queues import backlog, queues
-from flowctl.services.records import call_changes
+from flowctl.services.networks import network_edits, plugs, recipes, sockets
+lazy from flowctl.services import object_names
+lazy from flowctl.services.access import accounts
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.cluster import fleet, running_calls
+lazy from flowctl.services.networks import affected, environment_removal, networks
+lazy from flowctl.services.queues import backlog, queues
+lazy from flowctl.services.records import call_changes
 
 ENVIRONMENT = "environment"
 """A kind that only `delete` has, since it is only a part of the names of networks."""

@@ -17,6 +17,7 @@ from flowctl.errors import FlowError, InvalidInput, NotFound
 from flowctl.model.addresses import has_network, name_in_prefix, queue_prefix, split_name
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
+lazy from flowctl.model.networks.words import OF_APPS, OF_RECIPES, only_gathers
 
 if TYPE_CHECKING:
     from flowctl.model.networks.words import Words
@@ -59,8 +60,6 @@ def present_scope(control: Control) -> str:
 
 def has_only_gathers(control: Control, network: str) -> bool:
     """Return whether the user of a network knows its joins only as gathers."""
-    from flowctl.model.networks.words import only_gathers  # a send does not need it
-
     plugs = [plug.spec for plug in control.store.flows.plugs(network)]
     sockets = [socket.spec for socket in control.store.sockets.matching(network=network)]
     return only_gathers(sockets, plugs)
@@ -68,8 +67,6 @@ def has_only_gathers(control: Control, network: str) -> bool:
 
 def words(control: Control, network: str = "") -> Words:
     """Return the words for a network; without a name, those of Apps only if all networks are."""
-    from flowctl.model.networks.words import OF_APPS, OF_RECIPES  # a send does not need them
-
     return OF_APPS if control.store.sockets.are_apps(network) else OF_RECIPES
 
 

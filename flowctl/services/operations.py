@@ -12,8 +12,20 @@ from typing import TYPE_CHECKING, Any
 from flowctl.base.text.formatting import with_article
 from flowctl.errors import InvalidInput
 from flowctl.model.states import Desired
-from flowctl.services.cluster import fleet, processors
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
+lazy from flowctl.services import deletions
+lazy from flowctl.services.calls import cancellations
+lazy from flowctl.services.cluster import fleet, socket_pauses
+lazy from flowctl.services.editing import copies
+lazy from flowctl.services.networks import (
+    network_requests,
+    renaming,
+    sockets,
+    versions,
+    webhook_addresses,
+)
+lazy from flowctl.services.queues import queues
 
 if TYPE_CHECKING:
     from flowctl.model.calls.call_queries import CancelledCall
@@ -77,9 +89,6 @@ def _set_processor_state(desired: Desired) -> Run:
 
 def _set_socket_state(desired: Desired) -> Run:
     def run(control: Control, address: str, _argument: str) -> Socket:
-        from flowctl.services.cluster import socket_pauses
-        from flowctl.services.networks import sockets
-
         return socket_pauses.request(control, sockets.find(control, address), desired)
 
     return run
@@ -87,15 +96,11 @@ def _set_socket_state(desired: Desired) -> Run:
 
 def _replace_address(control: Control, address: str, _argument: str) -> str:
     """Return the new path of the webhook."""
-    from flowctl.services.networks import sockets, webhook_addresses
-
     return webhook_addresses.replace_address(control, sockets.find(control, address))
 
 
 def _act_on_network(verb: str) -> Run:
     def run(control: Control, name: str, _argument: str) -> Requested:
-        from flowctl.services.networks import network_requests
-
         if verb == "restart":
             return network_requests.restart(control, name)
         return network_requests.request(control, name, verb)
@@ -105,22 +110,16 @@ def _act_on_network(verb: str) -> Run:
 
 def _rename_processor(control: Control, address: str, name: str) -> str:
     """Return the network of the processor."""
-    from flowctl.services.networks import renaming
-
     return renaming.rename_processor(control, address, name)
 
 
 def _rename_network(control: Control, address: str, name: str) -> str:
     """Return whose rights have ended, and what an administrator has left to do."""
-    from flowctl.services.networks import renaming
-
     return renaming.rename_network(control, address, name)
 
 
 def _copy(kind: str) -> Run:
     def run(control: Control, address: str, name: str) -> Copied:
-        from flowctl.services.editing import copies
-
         copy = copies.copy_network if kind == "network" else copies.copy_processor
         return copy(control, address, name)
 
@@ -133,44 +132,32 @@ def _set_agent_state(desired: Desired, *, move: bool = False) -> Run:
 
 def _purge_queue(control: Control, name: str, _argument: str) -> int:
     """Return the number of messages."""
-    from flowctl.services.queues import queues
-
     return queues.purge(control, queues.find(control, name))
 
 
 def _retry_dead_letters(control: Control, name: str, _argument: str) -> tuple[str, int]:
     """Return the queue of the dead letters and their number."""
-    from flowctl.services.queues import queues
-
     queue = queues.find(control, name, dead=True)
     return queue, sum(queues.retry(control, queue, []).values())
 
 
 def _move_messages(control: Control, name: str, target: str) -> tuple[str, int]:
     """Return the target queue and the number of messages."""
-    from flowctl.services.queues import queues
-
     goal = queues.find(control, target)
     return goal, queues.move(control, queues.find(control, name), goal, [])
 
 
 def _cancel_call(control: Control, name: str, _argument: str) -> CancelledCall:
-    from flowctl.services.calls import cancellations
-
     return cancellations.cancel(control, name)
 
 
 def _restore_version(control: Control, name: str, _argument: str) -> Plan:
     """Return what was changed."""
-    from flowctl.services.networks import versions
-
     return versions.restore(control, name)
 
 
 def _delete(kind: str) -> Run:
     def run(control: Control, name: str, _argument: str) -> None:
-        from flowctl.services import deletions
-
         for _ in deletions.prepare(control, kind, name).carry_out():
             pass
 

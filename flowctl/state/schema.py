@@ -18,7 +18,6 @@ from typing import Any
 import msgspec
 
 from flowctl.errors import SchemaMismatch
-from flowctl.state.db import all_tables, fields, tables, value_tables
 from flowctl.state.db.database import (
     SCHEMA_VERSION,
     Repository,
@@ -31,6 +30,18 @@ from flowctl.state.db.database import (
 from flowctl.state.db.drivers import Driver
 from flowctl.state.db.environments import FIRST_SCHEMA, Environments
 from flowctl.state.db.stored_forms import micros
+lazy from flowctl.state.accounts import account_sql
+lazy from flowctl.state.db import (
+    all_tables,
+    fields,
+    old_processes,
+    postgres_commit,
+    tables,
+    value_tables,
+)
+lazy from flowctl.state.db.copy_erasure import CopyErasure
+lazy from flowctl.state.db.transaction_ids import TransactionIds
+lazy from flowctl.state.requests import sent_messages
 
 _FILE = re.compile(r"(\d{4})_\w+\.sql")
 _NEEDS = re.compile(r"_needs_(\d{4})\.sql$")
@@ -116,8 +127,6 @@ class Schema(Repository):
     @snapshot
     def refuse_old_processes(self) -> None:
         """Raise `Refused` while daemons or workers run that could not use the migrated database."""
-        from flowctl.state.db import old_processes
-
         old_processes.refuse(self.database, self._version())
 
     def prepare_decoders(self) -> None:
@@ -166,17 +175,12 @@ class Schema(Repository):
     @snapshot
     def is_shared(self) -> bool:
         """Return whether other applications have tables beside those of flowctl."""
-        from flowctl.state.requests import sent_messages
-
         own_tables = {*self.own_tables(), *sent_messages.tables(self.database), _VERSIONS}
         return not self.database.driver.tables(self.database.cursor()) <= own_tables
 
     @writing
     def drop(self) -> None:
         """Drop the tables and functions that flowctl created, and the login roles of accounts."""
-        from flowctl.state.accounts import account_sql
-        from flowctl.state.requests import sent_messages
-
         if not self._version():
             return
         self.database.driver.confine(self.database.cursor())
@@ -248,15 +252,10 @@ class Schema(Repository):
             self._apply(number, name) for number, name in migrations() if present < number <= last
         ]
         if applied and self.database.driver.has_procedures:
-            from flowctl.state.db import postgres_commit
-
             postgres_commit.install(self.database)
         if 0 < present < FIRST_SCHEMA <= last:
             self._keep_in_production()
         if last == required_version():
-            from flowctl.state.accounts import account_sql
-            from flowctl.state.db.transaction_ids import TransactionIds
-
             account_sql.refresh(self.database)
             TransactionIds(self.database).correct()
         return applied
@@ -266,8 +265,6 @@ class Schema(Repository):
 
         A file of SQL could not distinguish them from those that 0.8.0 has migrated to copies.
         """
-        from flowctl.state.db.copy_erasure import CopyErasure
-
         environments = Environments(self.database)
         for name in filter(environments.of, CopyErasure(self.database).known_networks()):
             environments.mark(name)
@@ -316,8 +313,6 @@ def _statements(migration: str, driver: Driver) -> list[str]:
         f"{name}_refers": value_tables.contains(driver, name) for name in ("input", "body")
     }
     if driver.has_procedures:
-        from flowctl.state.db import postgres_commit
-
         substitutions["fresh"] = postgres_commit.procedure({})
     return _substituted(_FOLDER / migration, tuple(substitutions.items()))
 

@@ -13,6 +13,13 @@ from flowctl.base.clock import Clock, SystemClock
 from flowctl.base.config.passwords import Candidates
 from flowctl.base.forking import Lock
 from flowctl.errors import Misconfigured, SchemaMismatch, StateDenied
+lazy from flowctl.state.backends.postgres import PostgresDriver
+lazy from flowctl.state.backends.shared_postgres import SharedPostgresDriver
+lazy from flowctl.state.backends.sqlite import SqliteDriver
+lazy from flowctl.state.db.change_notifications import ChangeListener
+lazy from flowctl.state.db.database import PREVIOUS_SCHEMA, Database
+lazy from flowctl.state.db.network_scope import ScopedDatabase
+lazy from flowctl.state.schema import required_version
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -61,9 +68,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.unrun_calls import UnrunCalls
     from flowctl.state.calls.waits import Waits
     from flowctl.state.calls.worker_reports import WorkerReports
-    from flowctl.state.db.change_notifications import ChangeListener
     from flowctl.state.db.copy_erasure import CopyErasure
-    from flowctl.state.db.database import Database
     from flowctl.state.db.environments import Environments
     from flowctl.state.disk_space import DiskSpace
     from flowctl.state.fleet.fleet import Fleets
@@ -338,7 +343,6 @@ class Store:
         found only without `hides_logins`.
         """
         _ = self._database.compiler  # first: the driver decides what peewee imports
-        from flowctl.state.db.network_scope import ScopedDatabase
 
         scope = tuple(sorted(networks)), hides_logins
         if scope not in self._limited:
@@ -410,8 +414,6 @@ class Store:
                 program.
             Refused: on the schema of 0.8.0, older daemons or workers still run.
         """
-        from flowctl.state.db.database import PREVIOUS_SCHEMA
-
         try:
             self.check_compatible()
         except SchemaMismatch as error:
@@ -432,8 +434,6 @@ class Store:
         It is also called when listening starts, and must return quickly. Close the returned object
         to stop.
         """
-        from flowctl.state.db.change_notifications import ChangeListener
-
         listener = ChangeListener(self._database.driver, act)
         listener.start()
         return listener
@@ -479,18 +479,9 @@ class Store:
     def _database(self) -> Database:
         driver: Any
         if self._url.startswith("sqlite:"):
-            from flowctl.state.backends.sqlite import SqliteDriver
-
             driver = SqliteDriver(self._url)
         else:
-            from flowctl.state.backends.postgres import PostgresDriver
-
             driver = PostgresDriver(self._url, self._passwords, is_worker=bool(self._shared))
             if self._shared:
-                from flowctl.state.backends.shared_postgres import SharedPostgresDriver
-
                 driver = SharedPostgresDriver(self._url, driver, self._shared)
-        from flowctl.state.db.database import Database
-        from flowctl.state.schema import required_version
-
         return Database(driver, self._clock, required_version)

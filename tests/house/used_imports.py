@@ -60,11 +60,6 @@ def _definitions(module: str) -> dict[str, ast.AST]:
     return {node.name: node for node in _tree(module).body if isinstance(node, kinds)}
 
 
-@cache
-def _is_lazy(package: str) -> bool:
-    return any(_is_call(line, "load_on_first_use") for line in _tree(package).body)
-
-
 def _walk(top: ast.AST, guard: str) -> list[ast.AST]:
     """Return the nodes that can run; those of a module are the ones outside of its definitions."""
     is_module = isinstance(top, ast.Module)
@@ -90,19 +85,18 @@ def _is_call(line: ast.stmt, function: str) -> bool:
 
 
 def _imports(module: str, nodes: Iterable[ast.AST]) -> Iterator[tuple[str, str, str]]:
-    """Yield for each imported name: the name, the place that it means, and the module that loads."""
+    """Yield for each imported name: the name, the place that it means, and the module that loads at once."""
     for node in nodes:
         if isinstance(node, ast.Import):
-            yield from (
-                (name.asname or name.name, f"{name.name}:", name.name) for name in node.names
-            )
+            for name in node.names:
+                yield name.asname or name.name, f"{name.name}:", "" if node.is_lazy else name.name
         elif isinstance(node, ast.ImportFrom):
             source = resolve_name("." * node.level + (node.module or ""), module.rpartition(".")[0])
             for name in node.names:
                 inner = f"{source}.{name.name}"
                 place = f"{inner}:" if _file(inner) else f"{source}:{name.name}"
-                is_loaded = _file(inner) and not _is_lazy(source)
-                yield name.asname or name.name, place, inner if is_loaded else source
+                loaded = inner if _file(inner) else source
+                yield name.asname or name.name, place, "" if node.is_lazy else loaded
 
 
 @cache
@@ -122,7 +116,8 @@ def _uses(place: str, guard: str) -> Iterator[str]:
     names = dict(_global_names(module))
     for imported, target, loaded in _imports(module, nodes):
         names[imported] = target
-        yield f"{loaded}:"
+        if loaded:
+            yield f"{loaded}:"
     for node in nodes:
         if isinstance(node, ast.Name) and node.id in names:
             yield names[node.id]

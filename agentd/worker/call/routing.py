@@ -64,6 +64,7 @@ from flowctl.model.networks.nodes import SOURCELESS, UNMATCHED, ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.portable.formats.references import full_size
 from flowctl.portable.tasks.entries import Entry
+lazy from agentd.worker.call.app_requests import app_requests
 
 MAX_HOPS = 1000
 EXPIRED = Failure(type="expired", message=EXPIRED_WHILE_WAITING)
@@ -319,8 +320,6 @@ def add_sends(finished: Finished, route: CallRoute, message: Message, outcome: C
 
 
 def _add_requests(finished: Finished, route: CallRoute, sends: Sends, at: datetime) -> None:
-    from agentd.worker.call.app_requests import app_requests  # its imports take time
-
     def queue_of(name: str) -> QueueName:
         return route.queues[socket_of_step(name, route.network, route.queues, route.names)]
 

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from pathlib import Path
 
-from flowctl.base.text import texts
 from flowctl.errors import Misconfigured, NotText
+lazy from flowctl.base.text import texts
 
 STORE = Path("/etc/credstore")
 """Folder where root stores the URLs; the units refer to these files."""

@@ -3,6 +3,7 @@
 import os
 import sys
 from pathlib import Path
+lazy import json
 
 from flowctl.base.config.credentials import SERVERS
 from flowctl.errors import Denied, Misconfigured
@@ -29,8 +30,6 @@ def read_urls(file: Path) -> dict[str, str]:
         Denied: this user may not read it.
         Misconfigured: it is damaged.
     """
-    import json
-
     try:
         document = json.loads(file.read_bytes())
         urls = {name: document[name] for name in SERVERS}

@@ -14,11 +14,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote, unquote
+lazy from hashlib import sha256
 
 from flowctl.base.regex import lazy_compile
 from flowctl.base.system import users
 from flowctl.base.system.files import DIRECTORY, NOFOLLOW, NONBLOCK, open_atomically, set_owner
 from flowctl.errors import Misconfigured
+lazy from flowctl.base.system import file_locks
 
 Candidates = Callable[[], Sequence[str]]
 """Returns the passwords to try for a new connection, in order; none means that of the URL."""
@@ -152,8 +154,6 @@ def _span(url: str, name: str) -> tuple[int, int]:
 
 
 def _digest(url: str, password: str) -> str:
-    from hashlib import sha256  # most processes have no such file
-
     return sha256(f"{login_of(url)} {password}".encode()).hexdigest()
 
 
@@ -174,8 +174,6 @@ def _read(file: Path, folder: int | None = None) -> dict[str, _Entry]:
 @contextmanager
 def _edit_entries(file: Path) -> Iterator[dict[str, _Entry]]:
     """Yield the entries, and write them afterwards; other writers wait."""
-    from flowctl.base.system import file_locks  # senders only read
-
     try:
         # Root writes into the folder of the daemons' user, who must not redirect that with a link.
         is_foreign = file.parent.parent.stat().st_uid not in (0, users.own_id())

@@ -31,8 +31,8 @@ from flowctl.base.config.credentials import SERVERS, check_required, find_creden
 from flowctl.base.config.paths import Paths, find_paths
 from flowctl.base.config.ssh_addresses import SCHEME, ssh_url
 from flowctl.base.regex import lazy_compile
-from flowctl.base.text import environments
 from flowctl.errors import InvalidInput, Misconfigured, Refused
+lazy from flowctl.base.text import environments
 
 LINE = "command line"
 CLIENT_CONTEXT = "FLOWCTL_CLIENT_CONTEXT"

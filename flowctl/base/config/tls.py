@@ -7,6 +7,9 @@ authority is trusted as other clients do: chain, host name and dates are verifie
 import ssl
 from typing import TYPE_CHECKING
 
+lazy from requests.adapters import HTTPAdapter
+lazy from urllib3.util import create_urllib3_context
+
 if TYPE_CHECKING:
     from requests import Session
 
@@ -18,9 +21,6 @@ def allow_private_authority(context: ssl.SSLContext) -> None:
 
 def allow_in_session(session: Session) -> None:
     """Do the same for all requests of a session."""
-    from requests.adapters import HTTPAdapter
-    from urllib3.util import create_urllib3_context
-
     context = create_urllib3_context()
     allow_private_authority(context)
     adapter = HTTPAdapter()

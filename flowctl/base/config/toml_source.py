@@ -3,12 +3,13 @@
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
+lazy import tomllib
 
 from msgspec import Struct
 
 from flowctl.base.regex import lazy_compile
-from flowctl.base.text import texts
 from flowctl.errors import Misconfigured, NotText
+lazy from flowctl.base.text import texts
 
 _PLACE = lazy_compile(r" \(at line (\d+), column (\d+)\)")
 _HEADER = lazy_compile(r"\s*(\[\[?)([^\]]+)\]")
@@ -59,8 +60,6 @@ def parse(text: str, file: str) -> Written:
     Raises:
         Misconfigured: the text is not TOML.
     """
-    import tomllib  # most commands find no file to parse
-
     text = text.replace("\r\n", "\n").replace("\r", "\n")
     try:
         return Written(file, tomllib.loads(text), text)

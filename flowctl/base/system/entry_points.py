@@ -3,6 +3,7 @@
 from collections.abc import Collection
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
+lazy from importlib.metadata import distributions
 
 from flowctl.errors import Misconfigured
 
@@ -40,8 +41,6 @@ def load(group: str, name: str, noun: str, built_in: Collection[str] = ()) -> An
 
 def _points(group: str) -> list[tuple[str, EntryPoint]]:
     """Return the entry points with their packages' names; of several versions, the first counts."""
-    from importlib.metadata import distributions
-
     by_package: dict[str, list[EntryPoint]] = {}
     for package in distributions():
         with suppress(Exception):  # damaged metadata of one package must not hide the others

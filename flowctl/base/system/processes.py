@@ -8,14 +8,14 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 
+lazy import psutil
+
 
 def arguments(pid: int) -> list[str]:
     """Return the non-empty arguments of a process.
 
     There are none if it has ended, is hidden, or has just started.
     """
-    import psutil
-
     try:
         return [word for word in psutil.Process(pid).cmdline() if word]
     except psutil.Error, OSError:
@@ -24,8 +24,6 @@ def arguments(pid: int) -> list[str]:
 
 def command_lines() -> Iterator[tuple[int, list[str]]]:
     """Yield the pid and the `arguments` of every process."""
-    import psutil
-
     return ((pid, arguments(pid)) for pid in psutil.pids())
 
 
@@ -40,22 +38,16 @@ def allowed_cores() -> int:
 
 def own_program() -> str:
     """Return the path of the program of this process, even if the file was replaced since."""
-    import psutil
-
     return psutil.Process().exe()
 
 
 def own_mapped_files() -> list[str]:
     """Return the paths of the files that this process has mapped, even if since replaced."""
-    import psutil
-
     return [region.path for region in psutil.Process().memory_maps()]
 
 
 def kill_tree(pid: int, argument: str) -> None:
     """Kill a process and its descendants, if one of its arguments begins with this text."""
-    import psutil
-
     with suppress(psutil.Error):
         first = psutil.Process(pid)
         if any(word.startswith(argument) for word in first.cmdline()):

@@ -8,6 +8,7 @@ import shutil
 import sys
 from contextlib import suppress
 from pathlib import Path
+lazy import sysconfig
 
 _SUFFIX = ".exe" if sys.executable.lower().endswith(".exe") else ""
 
@@ -34,8 +35,6 @@ def split_command(line: str) -> list[str]:
 
 def scripts_of(environment: Path) -> Path:
     """Return the folder with the programs of a virtual environment."""
-    import sysconfig  # most processes need none
-
     return Path(sysconfig.get_path("scripts", "venv", {"base": str(environment)}))
 
 

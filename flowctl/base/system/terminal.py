@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
+lazy import ctypes
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
@@ -34,8 +35,6 @@ if sys.platform == "win32":
                 _process_escapes(stream.fileno())
 
     def _process_escapes(descriptor: int) -> None:
-        import ctypes  # slow to import
-
         mode = ctypes.c_ulong()
         with suppress(AttributeError, OSError):  # a device that is not a console
             console = ctypes.c_void_p(msvcrt.get_osfhandle(descriptor))
@@ -63,8 +62,6 @@ if sys.platform == "win32":
 
     def flush_c_streams() -> None:
         """Write what C code has left in the buffers of its streams."""
-        import ctypes  # slow to import
-
         with suppress(OSError):
             ctypes.CDLL("ucrtbase").fflush(None)
 
@@ -94,8 +91,6 @@ else:
 
     def flush_c_streams() -> None:
         """Write what C code has left in the buffers of its streams."""
-        import ctypes  # slow to import
-
         ctypes.CDLL(None).fflush(None)
 
 

@@ -7,6 +7,9 @@ import time
 from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
+lazy import zoneinfo
+
+lazy from tzlocal import get_localzone_name
 
 _SYSTEM_FILE = "/etc/localtime"
 _NAME_IN_PATH = re.compile(r"/zoneinfo[^/]*/(?:posix/)?(.+)")
@@ -20,8 +23,6 @@ def local_zone() -> str:
         return chosen
 
     if sys.platform == "win32":
-        from tzlocal import get_localzone_name  # translates the name in the registry
-
         with suppress(LookupError, OSError):
             return get_localzone_name() or "UTC"
 
@@ -63,10 +64,10 @@ def _packaged_file(zone: str) -> str:
 
     The C library would silently use UTC. Debian lacks older names, such as Asia/Calcutta.
     """
-    from zoneinfo import TZPATH  # its imports take time
-
     package = find_spec("tzdata")
-    if not (package and package.origin) or any(Path(top, zone).is_file() for top in TZPATH):
+    if not (package and package.origin) or any(
+        Path(top, zone).is_file() for top in zoneinfo.TZPATH
+    ):
         return ""
 
     file = Path(package.origin).with_name("zoneinfo") / zone

@@ -6,6 +6,8 @@ Workers find the secrets to mask with these functions (`agentd/execution/own_sec
 import io
 import re
 
+lazy from dotenv.parser import parse_stream
+
 _NAME = re.compile(r"\.env(?:[._-].+)?|.+\.env")
 
 
@@ -20,7 +22,5 @@ def written_values(text: str) -> list[tuple[str, str]]:
     >>> written_values("[settings]\\nexport A='1 2' # one\\nB = ${A}\\n'")
     [('A', '1 2'), ('B', '${A}')]
     """
-    from dotenv.parser import parse_stream  # takes time
-
     entries = parse_stream(io.StringIO(text, newline=None))
     return [(entry.key, entry.value) for entry in entries if entry.key and entry.value]

@@ -9,6 +9,7 @@ An account, a token or a store can be limited to networks by their names, or by 
 """
 
 from collections.abc import Collection, Iterable, Sequence
+lazy from fnmatch import fnmatchcase
 
 from flowctl.base.regex import lazy_compile
 from flowctl.errors import InvalidInput, NotFound
@@ -178,7 +179,6 @@ def covers(limits: Collection[str], network: str) -> bool:
 def _matches(pattern: str, network: str) -> bool:
     if not is_pattern(pattern):
         return False
-    from fnmatch import fnmatchcase  # most limits are names
 
     return fnmatchcase(network, pattern)
 

@@ -7,7 +7,3 @@ confirms. `consume` delivers messages: `turns` decides which queue is asked for 
 declares queues, `arguments` defines their arguments and translates errors, and `amqp` encodes and
 decodes messages. `management` manages users and policies.
 """
-
-from flowctl.base.lazy_modules import load_on_first_use
-
-load_on_first_use(__name__)

@@ -13,7 +13,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from threading import Event
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -22,7 +22,6 @@ from flowctl.base.config.addresses import nodes_of
 from flowctl.base.config.passwords import Candidates
 from flowctl.base.config.settings import redact
 from flowctl.broker.base import Broken, Delivery, Depth, Envelope, QueuePosition, QueueSpec
-from flowctl.broker.rabbit import admin, export, probe, search
 from flowctl.broker.rabbit.address import is_by_network, is_by_socket, parameters_of
 from flowctl.broker.rabbit.admin_link import AdminLink
 from flowctl.broker.rabbit.amqp.codec import Delivered
@@ -43,9 +42,8 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.received_messages import ReceivedMessages
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, new_id
-
-if TYPE_CHECKING:
-    from flowctl.broker.rabbit.consume import RabbitSubscription
+lazy from flowctl.broker.rabbit import admin, export, probe, search
+lazy from flowctl.broker.rabbit.consume import RabbitSubscription
 
 ANSWER = 15.0
 """Timeout of an administrative request in seconds."""
@@ -179,8 +177,6 @@ class RabbitBroker:
         name: str = "",
     ) -> RabbitSubscription:
         """Pass deliveries of these queues to `on_delivery`, in the thread of the broker object."""
-        from flowctl.broker.rabbit.consume import RabbitSubscription  # senders do not need it
-
         self._check_open()
         names = list(queues)
         subscription = RabbitSubscription(

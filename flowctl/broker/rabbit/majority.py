@@ -175,9 +175,8 @@ def _probe(exchange: str) -> Script[_Answer]:
         channel.confirm_delivery(on_confirm)
         channel.basic_publish(exchange, MAJORITY, b"", mandatory=True)
 
-    answer: _Answer
     (answer,) = yield publish
-    return answer
+    return _Answer(answer)
 
 
 def _declare() -> Script[None]:

@@ -49,7 +49,8 @@ def forward_properties(properties: dict[str, Any]) -> BasicProperties:
     """
     headers = _with_origin(properties, properties.get("headers") or {}).get("headers") or {}
     kept = {name: value for name, value in properties.items() if name != "user_id"}
-    return BasicProperties(**kept | {"headers": republish_headers(headers)})
+    kept["headers"] = republish_headers(headers)
+    return BasicProperties(**kept)
 
 
 def _count_returns(headers: dict[str, Any]) -> int:

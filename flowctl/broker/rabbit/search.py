@@ -9,7 +9,6 @@ from collections.abc import Iterable, Iterator
 from pika.exceptions import ChannelClosedByBroker
 
 from flowctl.broker.base import MAX_SEARCHED, QueuePosition
-from flowctl.broker.rabbit import admin
 from flowctl.broker.rabbit.arguments import LEAST_DELAY, LONGEST_DELAY, delay_level, delay_names
 from flowctl.broker.rabbit.channel_script import Script
 from flowctl.broker.rabbit.connection import refusal_of
@@ -17,6 +16,7 @@ from flowctl.broker.rabbit.queue_reader import depth_of, first_messages
 from flowctl.broker.rabbit.read import readable_message
 from flowctl.errors import BrokerDenied
 from flowctl.model.addresses import QueueName
+lazy from flowctl.broker.rabbit import admin
 
 
 def locate(

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 from typing import Annotated, Any
+lazy import shlex
 
 import typer
 from msgspec.structs import replace
@@ -51,11 +52,11 @@ from flowctl.model.states import GONE
 from flowctl.model.synonyms import option
 from flowctl.recipe.load.build import default_module
 from flowctl.recipe.load.nodes import no_source
-from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
-from flowctl.services.networks import network_edits
-from flowctl.services.networks import sockets as socket_records
 from flowctl.services.object_names import the_network
+lazy from flowctl.services.cluster import fleet, processors
+lazy from flowctl.services.networks import network_edits
+lazy from flowctl.services.networks import sockets as socket_records
 
 app = command_app(cls=KindGroup)
 
@@ -155,8 +156,6 @@ def _source(
             kind=SourceKind.CODE, code=read_code(code), module=module or default_module(name)
         )
     if command:
-        import shlex
-
         folder = str(Path(path).absolute()) if path else ""
         return Source(kind=SourceKind.COMMAND, command=tuple(shlex.split(command)), path=folder)
     if not module and type_ in SOURCELESS:

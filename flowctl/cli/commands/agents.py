@@ -16,9 +16,9 @@ from flowctl.errors import InvalidInput
 from flowctl.model.cluster.fleet import Agent
 from flowctl.output.render.basics.table import builtin
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services import operations, waiting
-from flowctl.services.cluster import drains, fleet, running_calls
 from flowctl.services.control import Control
+lazy from flowctl.services import operations, waiting
+lazy from flowctl.services.cluster import drains, fleet, running_calls
 
 app = command_app(group=True)
 

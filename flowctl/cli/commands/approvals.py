@@ -16,9 +16,9 @@ from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.tags import selector
-from flowctl.services.calls import approvals
-from flowctl.services.cluster import fleet
-from flowctl.services.runs import run_calls
+lazy from flowctl.services.calls import approvals
+lazy from flowctl.services.cluster import fleet
+lazy from flowctl.services.runs import run_calls
 
 approve_app = command_app()
 reject_app = command_app()

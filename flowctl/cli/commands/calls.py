@@ -42,12 +42,12 @@ from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import Socket
 from flowctl.output.render.calls.call_tables import body_value
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services.calls import balancing, calls, canvases, queued, streams
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.calls.stalled_calls import StallWatch
 from flowctl.services.control import Control
-from flowctl.services.networks import parameters
+lazy from flowctl.services.calls import balancing, calls, canvases, queued, streams
+lazy from flowctl.services.networks import parameters
 
 call_app = command_app()
 send_app = command_app()

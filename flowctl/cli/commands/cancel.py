@@ -24,10 +24,10 @@ from flowctl.model.calls.tags import Selector, selector
 from flowctl.model.ids import CallId
 from flowctl.output.render.basics.table import builtin
 from flowctl.output.render.calls.cancellations import cancelled_call, describe_cancellation
-from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
-from flowctl.services.runs import run_cancellations, tag_requests, tagged_cancellations
 from flowctl.services.runs.tagged_cancellations import OpenRun
+lazy from flowctl.services.calls import cancellations
+lazy from flowctl.services.runs import run_cancellations, tag_requests, tagged_cancellations
 
 app = command_app()
 

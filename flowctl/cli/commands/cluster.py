@@ -29,10 +29,10 @@ from flowctl.errors import FlowError, Refused
 from flowctl.model.states import Desired
 from flowctl.model.synonyms import option
 from flowctl.output.render.basics.table import builtin
-from flowctl.services.cluster import ended_agents, fleet, running_calls
 from flowctl.services.control import Control
-from flowctl.services.daemons import local_daemons, orphaned_workers
-from flowctl.services.maintenance import database
+lazy from flowctl.services.cluster import ended_agents, fleet, running_calls
+lazy from flowctl.services.daemons import local_daemons, orphaned_workers
+lazy from flowctl.services.maintenance import database
 
 up_app = command_app()
 down_app = command_app()

@@ -9,7 +9,6 @@ from msgspec import structs
 from flowctl.base.config.contexts import DEFAULT, Context
 from flowctl.base.config.paths import expand
 from flowctl.base.config.settings import load, redact
-from flowctl.base.text import texts
 from flowctl.cli.frame.completion import complete_context
 from flowctl.cli.frame.handled_options import note_handled
 from flowctl.cli.frame.lazy import command_app
@@ -17,7 +16,8 @@ from flowctl.cli.frame.output import print_message, show_done, show_sheet, show_
 from flowctl.cli.frame.session import Session, read_text, session_of
 from flowctl.errors import InvalidInput
 from flowctl.output.render.basics.table import Column, Sheet, Table
-from flowctl.services.access import account_files, contexts
+lazy from flowctl.base.text import texts
+lazy from flowctl.services.access import account_files, contexts
 
 app = command_app(group=True)
 

@@ -10,7 +10,6 @@ from typing import Annotated, BinaryIO
 import typer
 
 from flowctl.base.config.settings import redact
-from flowctl.base.text import texts
 from flowctl.base.text.formatting import plural
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
@@ -18,11 +17,12 @@ from flowctl.cli.frame.output import json_text, print_message, save, show_docume
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
-from flowctl.features.hosts.services import addresses
 from flowctl.output.render.basics.table import VERSION, builtin
 from flowctl.services.control import Control, open_control
-from flowctl.services.daemons import distribution
-from flowctl.services.maintenance import database, missing_credentials
+lazy from flowctl.base.text import texts
+lazy from flowctl.features.hosts.services import addresses
+lazy from flowctl.services.daemons import distribution
+lazy from flowctl.services.maintenance import database, missing_credentials
 
 app = command_app(group=True)
 

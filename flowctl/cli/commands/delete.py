@@ -25,12 +25,13 @@ from flowctl.model.calls.tags import selector
 from flowctl.output.render.basics.kinds import address
 from flowctl.output.render.networks.changes import plan_text
 from flowctl.recipe.syntax.times import moment
-from flowctl.services import deletions, operations
-from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.deletions import ENVIRONMENT
-from flowctl.services.networks import recipes
-from flowctl.services.records import call_changes
+lazy from flowctl.services import deletions, operations
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.networks import recipes
+lazy from flowctl.services.records import call_changes
+lazy from flowctl.services.runs import tagged_deletions
 
 app = command_app()
 
@@ -181,8 +182,6 @@ def _confirm(
 
 
 def _delete_tagged(session: Session, tags: list[str], *, force: bool, yes: bool) -> None:
-    from flowctl.services.runs import tagged_deletions  # its imports take time
-
     with session.control() as control:
         deletion = tagged_deletions.prepare(control, selector(tags), force=force)
         question = f"Delete {plural(deletion.count, 'recorded call')}"

@@ -38,12 +38,12 @@ from flowctl.output.render.basics.table import Document, Table, tables
 from flowctl.output.render.calls.call_tables import events as events_view
 from flowctl.output.render.cluster.stream import line
 from flowctl.recipe.syntax.times import moment
-from flowctl.services import object_names
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
-from flowctl.services.records import events as service
-from flowctl.services.records import stream
 from flowctl.services.records.stream import EventFilter
+lazy from flowctl.services import object_names
+lazy from flowctl.services.networks import sockets
+lazy from flowctl.services.records import events as service
+lazy from flowctl.services.records import stream
 
 events_app = command_app()
 listen_app = command_app()

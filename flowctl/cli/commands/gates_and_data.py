@@ -12,9 +12,10 @@ from flowctl.cli.frame.session import read_text, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.nodes import Inline, InlineKind
 from flowctl.output.render.networks import gates_and_data as views
-from flowctl.services.calls import gates_and_data
-from flowctl.services.cluster import health, processors
 from flowctl.services.object_names import refuse_unknown
+lazy from flowctl.output.presenters.kinds import sheet
+lazy from flowctl.services.calls import gates_and_data
+lazy from flowctl.services.cluster import health, processors
 
 gate_app = command_app(group=True)
 data_app = command_app(group=True)
@@ -54,8 +55,6 @@ def gate_show(
     ],
 ) -> None:
     """Show the details of a gate."""
-    from flowctl.output.presenters.kinds import sheet
-
     session = session_of(ctx)
     with session.control() as control:
         show_sheet(sheet(control, "processor", gate), session.flags)

@@ -25,10 +25,10 @@ from flowctl.output.presenters import kinds, wording
 from flowctl.output.presenters.history import change_table
 from flowctl.output.render.basics.table import builtin, tables
 from flowctl.output.render.networks.history import history as history_view
-from flowctl.services import change_log, object_names
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from flowctl.services.networks import undo as service
+lazy from flowctl.services import change_log, object_names
+lazy from flowctl.services.cluster import fleet
+lazy from flowctl.services.networks import undo as service
 
 history_app = command_app()
 undo_app = command_app()

@@ -11,7 +11,7 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, print_message, save, show_document, warn_ignored
 from flowctl.cli.frame.session import read_stdin, session_of
 from flowctl.errors import InvalidInput
-from flowctl.services.networks import recipe_reading
+lazy from flowctl.services.networks import recipe_reading
 
 app = command_app()
 

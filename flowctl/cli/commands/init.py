@@ -12,7 +12,7 @@ from flowctl.base.system import platforms
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, print_message
 from flowctl.cli.frame.session import session_of
-from flowctl.services.local import projects
+lazy from flowctl.services.local import projects
 
 app = command_app()
 

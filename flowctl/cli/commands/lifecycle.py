@@ -28,13 +28,20 @@ from flowctl.model.cluster.fleet import Worker
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.output.render.basics.kinds import address, is_kind, kind_of
 from flowctl.output.render.basics.table import builtin
-from flowctl.planning import socket_state
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services import operations
-from flowctl.services.cluster import fleet, health, locks, processors, running_calls, socket_pauses
 from flowctl.services.control import Control
-from flowctl.services.networks import networks, sockets
 from flowctl.services.object_names import split
+lazy from flowctl.planning import socket_state
+lazy from flowctl.services import operations
+lazy from flowctl.services.cluster import (
+    fleet,
+    health,
+    locks,
+    processors,
+    running_calls,
+    socket_pauses,
+)
+lazy from flowctl.services.networks import networks, sockets
 
 Done = Callable[[Processor, str], str]
 """Return the message for a changed processor; the second argument describes its state."""

@@ -12,9 +12,9 @@ from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.output.render.basics.kinds import address
 from flowctl.output.render.basics.table import builtin
-from flowctl.services import object_names
-from flowctl.services.cluster import locks
 from flowctl.services.control import Control
+lazy from flowctl.services import object_names
+lazy from flowctl.services.cluster import locks
 
 lock_app = command_app()
 unlock_app = command_app()

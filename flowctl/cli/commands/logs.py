@@ -34,10 +34,10 @@ from flowctl.portable.formats import tables
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.control import Control
 from flowctl.services.logs import logs as service
-from flowctl.services.logs import remote_logs
-from flowctl.services.networks import sockets
 from flowctl.services.object_names import refuse_unknown, scope
 from flowctl.services.records.tagged_lines import with_tags
+lazy from flowctl.services.logs import remote_logs
+lazy from flowctl.services.networks import sockets
 
 app = command_app()
 REMOTE_TIMEOUT = 5.0

@@ -10,10 +10,10 @@ from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.output.render.basics.table import builtin
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services import operations
-from flowctl.services.cluster import health, running_calls
 from flowctl.services.control import Control
 from flowctl.services.networks.network_requests import Requested
+lazy from flowctl.services import operations
+lazy from flowctl.services.cluster import health, running_calls
 
 
 def request_networks(

@@ -30,12 +30,13 @@ from flowctl.model.addresses import QueueName, is_dead
 from flowctl.output.presenters.queues import message_pages, read_messages
 from flowctl.output.render.basics.message_bodies import pretty
 from flowctl.output.render.networks.flow_tables import queues as queue_table
-from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.queues import queues
-from flowctl.services.queues import trash as bins
 from flowctl.services.queues.cancelled_runs import describe_left_out
-from flowctl.services.waits import blocked_messages
+lazy from flowctl.services.calls import handled_failures
+lazy from flowctl.services.cluster import health
+lazy from flowctl.services.queues import queues
+lazy from flowctl.services.queues import trash as bins
+lazy from flowctl.services.waits import blocked_messages
 
 app = command_app(group=True)
 
@@ -192,8 +193,6 @@ def retry(
     replayed calls stay too, unless you name and confirm them. If an error plug has handled a
     failure, the command warns, and asks on a terminal.
     """
-    from flowctl.services.calls import handled_failures  # other commands here do not need it
-
     session = session_of(ctx)
     with session.control() as control:
         name = queues.find(control, queue, dead=True)
@@ -228,8 +227,6 @@ def move(
     limit: Limit = 0,
 ) -> None:
     """Move messages from one queue to another."""
-    from flowctl.services.calls import handled_failures  # other commands here do not need it
-
     session = session_of(ctx)
     with session.control() as control:
         origin = queues.find(control, source)

@@ -45,18 +45,22 @@ from flowctl.output.render.networks.code_changes import diff_with_code
 from flowctl.output.render.networks.rollouts import rollout_lines
 from flowctl.recipe.syntax.times import moment, seconds
 from flowctl.services.control import Control
-from flowctl.services.networks import (
+from flowctl.services.networks.checkouts import with_checkout
+from flowctl.services.networks.recipes import Plan
+from flowctl.services.object_names import the_network
+lazy from flowctl.cli.frame.progress import Progressing
+lazy from flowctl.output.render.networks.comparisons import comparison_lines
+lazy from flowctl.services.local import comparisons
+lazy from flowctl.services.networks import (
     applying,
     canary_choice,
+    python_flows,
     recipe_reading,
     recipes,
     release_checks,
     saved_plans,
     versions,
 )
-from flowctl.services.networks.checkouts import with_checkout
-from flowctl.services.networks.recipes import Plan
-from flowctl.services.object_names import the_network
 
 if TYPE_CHECKING:
     from flowctl.model.calls.comparisons import Comparison
@@ -215,9 +219,6 @@ def _compare(
     sample: int | None,
     timeout: str,
 ) -> list[Comparison]:
-    from flowctl.cli.frame.progress import Progressing
-    from flowctl.services.local import comparisons
-
     # SIGTERM must end the functions and remove the copies of inputs, as Ctrl-C does.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with Progressing(session.flags, control.clock) as progress:
@@ -569,8 +570,6 @@ def _read_recipes(
     assignments: list[str] | None,
 ) -> list[recipe_reading.Recipe]:
     """Read the argument, `--celery` or `--django`, and then each `--file`, with the variables."""
-    from flowctl.services.networks import python_flows
-
     ssh_calls.require_named(argument, *files or (), *celery or (), django, *assignments or ())
     main_location = python_flows.source_argument(argument, celery=celery or (), django=django)
     locations = [*filter(None, [main_location]), *(files or ())]
@@ -630,8 +629,6 @@ def _plan_text(planned: Plan) -> str:
 
 
 def _comparison_text(comparison: Comparison) -> str:
-    from flowctl.output.render.networks.comparisons import comparison_lines
-
     return "\n" + "".join(f"{row.text}\n" for row in comparison_lines(comparison))
 
 

@@ -14,11 +14,11 @@ from flowctl.cli.frame.parameters import Timeout, Wait
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.model.addresses import address_of
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services import object_names
-from flowctl.services.access import accounts
-from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues, renaming, sockets
+lazy from flowctl.services import object_names
+lazy from flowctl.services.access import accounts
+lazy from flowctl.services.cluster import health, processors
+lazy from flowctl.services.networks import renamed_queues, renaming, sockets
 
 app = command_app(cls=KindGroup)
 

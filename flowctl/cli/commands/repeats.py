@@ -14,7 +14,6 @@ import typer
 from msgspec.structs import replace
 
 from flowctl.base.system.progress_lines import ProgressLines
-from flowctl.base.text import texts
 from flowctl.base.text.formatting import harmless, plural
 from flowctl.cli.commands.queues import report_unserved
 from flowctl.cli.frame.batch import collected, for_each
@@ -60,10 +59,20 @@ from flowctl.output.render.basics.table import Table, bounded_table, tables
 from flowctl.output.render.calls.call_tables import errors as errors_view
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.recipe.syntax.times import moment
-from flowctl.services.calls import (
+from flowctl.services.calls.failed_calls import Choice
+from flowctl.services.calls.repeating import Repeat
+from flowctl.services.control import Control
+from flowctl.services.editing.editor import edit_text as in_editor
+from flowctl.services.records.call_selectors import selecting
+from flowctl.services.values.edited_inputs import with_marks
+lazy from flowctl.base.text import texts
+lazy from flowctl.output.render.calls.failures import explanation_text, explanations
+lazy from flowctl.output.render.calls.replay_plans import plan_document, plan_text
+lazy from flowctl.services.calls import (
     calls,
     earlier_replays,
     failed_calls,
+    failures,
     handled_failures,
     remedies,
     repeating,
@@ -71,14 +80,9 @@ from flowctl.services.calls import (
     retry_checks,
     retrying,
 )
-from flowctl.services.calls.failed_calls import Choice
-from flowctl.services.calls.repeating import Repeat
-from flowctl.services.control import Control
-from flowctl.services.editing.editor import edit_text as in_editor
-from flowctl.services.networks import sockets
-from flowctl.services.records.call_selectors import selecting
-from flowctl.services.runs import removed_failures
-from flowctl.services.values.edited_inputs import with_marks
+lazy from flowctl.services.local import reproductions
+lazy from flowctl.services.networks import sockets
+lazy from flowctl.services.runs import removed_failures, replay_plans, replay_sending, run_calls
 
 _MAX_SELECTED = 100_000
 """The most failed calls that `retry` and `rm` select with filters."""
@@ -252,8 +256,6 @@ def explain(
     For each task and exception, it compares fields of the input, version, host and time, and
     reports only what chance does not explain. Times, tags and the version limit both sides.
     """
-    from flowctl.services.calls import failures
-
     session = session_of(ctx)
     if recipe and not test:
         raise InvalidInput("--recipe needs --test", remedy="add --test FILE")
@@ -267,16 +269,12 @@ def explain(
             _refuse_unknown(control, choice)
         _show_explanations(session, control, explained, left_out)
         if test:
-            from flowctl.services.local import reproductions
-
             print_message(session.flags, reproductions.write_test(control, explained, test, recipe))
 
 
 def _show_explanations(
     session: Session, control: Control, explained: list[Explanation], left_out: str
 ) -> None:
-    from flowctl.output.render.calls.failures import explanation_text, explanations
-
     if is_for_programs(session.flags):
         show_table(explanations(explained, control.clock.now()), session.flags)
     elif explained:
@@ -389,7 +387,6 @@ def _selected_failures(
     if not of_runs:
         yield _failures(session, control, choice)
         return
-    from flowctl.services.runs import run_calls
 
     if not choice.names:
         raise InvalidInput("--run needs IDs", remedy="flowctl ls runs --status failed")
@@ -513,9 +510,6 @@ def _check_replay(is_named: bool, *, is_selected: bool, is_narrowed: bool, has_i
 def _replay_selected(
     session: Session, control: Control, call_filter: CallFilter, *, dry_run: bool, yes: bool
 ) -> None:
-    from flowctl.output.render.calls.replay_plans import plan_text
-    from flowctl.services.runs import replay_plans, replay_sending
-
     flags = session.flags
     if dry_run:
         _show_plan(flags, replay_plans.plan(control, call_filter))
@@ -539,8 +533,6 @@ def _preview_named(
     *,
     text: bool,
 ) -> None:
-    from flowctl.services.runs import replay_plans
-
     named = [calls.find(control, name) for name in names]
     edited = _new_input(control, named[0], False, input_option, text=text)
     plan = replay_plans.plan_named(control, named, edited)
@@ -550,8 +542,6 @@ def _preview_named(
 
 
 def _show_plan(flags: Flags, plan: ReplayPlan) -> None:
-    from flowctl.output.render.calls.replay_plans import plan_document, plan_text
-
     if flags.output is OutputFormat.CSV:
         show_rows(plan_document(plan)["calls"], flags)
     elif is_for_programs(flags):

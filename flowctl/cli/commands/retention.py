@@ -18,10 +18,10 @@ from flowctl.model.cluster.retention import AGES, OF_NETWORKS, Age, Collected
 from flowctl.output.render.cluster.retention import collection_table
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.control import Control
-from flowctl.services.maintenance import host_cleaning
 from flowctl.services.maintenance.host_cleaning import CACHES, LEAST_AGES
 from flowctl.services.object_names import scope
-from flowctl.services.records import call_changes, retention
+lazy from flowctl.services.maintenance import host_cleaning
+lazy from flowctl.services.records import call_changes, retention
 
 app = command_app()
 

@@ -41,9 +41,9 @@ from flowctl.output.render.basics.table import builtin
 from flowctl.output.render.calls.call_tables import body_value, failure_text, omissions
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.control import Control
-from flowctl.services.local import local as local_run
-from flowctl.services.local import private_instances, run_recipe, trials
-from flowctl.services.networks import embedded_recipes, recipe_reading
+lazy from flowctl.services.local import local as local_run
+lazy from flowctl.services.local import private_instances, run_recipe, trials
+lazy from flowctl.services.networks import embedded_recipes, python_flows, recipe_reading
 
 app = command_app()
 
@@ -196,8 +196,6 @@ def one_recipe(
     session: Session, places: Sequence[str], assignments: Sequence[str] | None
 ) -> recipe_reading.Recipe:
     """Read the only network of some places, for a command that shows no plan."""
-    from flowctl.services.networks import python_flows
-
     if not all(places):
         raise InvalidInput("the name of a recipe is empty")
     stdin = read_stdin() if "-" in places else b""

@@ -17,7 +17,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.model.networks.stored_schedules import ALL_KEYS
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services.calls import backfills, keyed_schedules, schedules
+lazy from flowctl.services.calls import backfills, keyed_schedules, schedules
 
 app = command_app(group=True)
 

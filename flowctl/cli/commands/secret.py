@@ -15,8 +15,8 @@ from flowctl.model.addresses import network_in
 from flowctl.output.presenters import wording
 from flowctl.output.render.networks.secret import secrets
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services.access import secret_values
-from flowctl.services.cluster import health
+lazy from flowctl.services.access import secret_values
+lazy from flowctl.services.cluster import health
 
 app = command_app(group=True)
 

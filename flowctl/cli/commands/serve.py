@@ -17,7 +17,7 @@ from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import Denied, InvalidInput, Misconfigured, StateUnavailable
 from flowctl.recipe.syntax.times import seconds
 from flowctl.recipe.syntax.units import parse_size
-from flowctl.services.access import accounts
+lazy from flowctl.services.access import accounts
 
 app = command_app()
 _log = logging.getLogger(__name__)

@@ -43,6 +43,9 @@ from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.output.render.networks import network_tree
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.control import Control
+lazy from flowctl.output.presenters import empty_listing
+lazy from flowctl.services.networks import networks, sockets
+lazy from flowctl.services.records.call_selectors import selecting
 
 ls_app = command_app()
 show_app = command_app()
@@ -183,7 +186,6 @@ def _selected(
 ) -> CallFilter:
     if not (tags or ran_by):
         return base
-    from flowctl.services.records.call_selectors import selecting  # other listings do not need it
 
     return selecting(control, base, tags, ran_by)
 
@@ -243,8 +245,6 @@ def list_kind(
 
 
 def _refuse_unknown(control: Control, kind: str, selection: Selection) -> None:
-    from flowctl.output.presenters import empty_listing  # rarely needed
-
     empty_listing.check(control, kind, selection)
 
 
@@ -356,8 +356,6 @@ def _show_one(session: Session, control: Control, kind: str, name: str) -> None:
 
 
 def _tree(session: Session, control: Control, name: str) -> None:
-    from flowctl.services.networks import networks, sockets  # listings do not need them
-
     topology = networks.topology(control, name)
     if not is_for_programs(session.flags):
         emit(network_tree.tree(topology, networks.hosts(control, name)))

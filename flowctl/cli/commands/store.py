@@ -8,7 +8,7 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_table
 from flowctl.cli.frame.session import session_of
 from flowctl.output.render.cluster.retention import stores_table
-from flowctl.services.values import configuration
+lazy from flowctl.services.values import configuration
 
 app = command_app(group=True)
 _NO_CREDENTIALS = (

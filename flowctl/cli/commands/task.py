@@ -19,7 +19,7 @@ from flowctl.cli.frame.session import read_code, session_of
 from flowctl.errors import FlowError, InvalidInput
 from flowctl.output.render.networks.functions import functions as view
 from flowctl.services.editing.editor import edit_text, save_rejected
-from flowctl.services.networks import tasks
+lazy from flowctl.services.networks import tasks
 
 app = command_app(group=True)
 

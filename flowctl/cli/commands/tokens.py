@@ -17,7 +17,7 @@ from flowctl.output.presenters import wording
 from flowctl.output.render.basics.table import VERSION, builtin
 from flowctl.output.render.cluster.access import tokens as tokens_view
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services.access import tokens
+lazy from flowctl.services.access import tokens
 
 app = command_app(group=True)
 

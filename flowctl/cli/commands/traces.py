@@ -35,11 +35,11 @@ from flowctl.output.render.basics.lines import EMPTY, Line
 from flowctl.output.render.basics.table import Document, builtin
 from flowctl.output.render.calls.traces import trace_document, trace_text
 from flowctl.output.render.calls.waterfall import terminal_lines
-from flowctl.services.calls import calls, queued, replays, run_states
 from flowctl.services.control import Control
-from flowctl.services.records import call_selectors, separate_runs, tags
-from flowctl.services.runs import traced_runs
-from flowctl.services.waits import waits
+lazy from flowctl.services.calls import calls, queued, replays, run_states
+lazy from flowctl.services.records import call_selectors, separate_runs, tags
+lazy from flowctl.services.runs import traced_runs
+lazy from flowctl.services.waits import waits
 
 app = command_app()
 

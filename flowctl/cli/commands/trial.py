@@ -28,7 +28,7 @@ from flowctl.output.render.calls.call_tables import record_document
 from flowctl.output.render.calls.trials import call_tree, count_calls, failures
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.local import trials
-from flowctl.services.networks import embedded_recipes
+lazy from flowctl.services.networks import embedded_recipes
 
 app = command_app()
 

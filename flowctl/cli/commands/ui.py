@@ -28,6 +28,15 @@ from flowctl.errors import InvalidInput
 from flowctl.model.cluster.access import Token
 from flowctl.services.access.tokens import check
 from flowctl.services.control import Control
+lazy from flowctl.cli.command_list import COMMANDS
+lazy from flowctl.cli.commands.logs import print_lines
+lazy from flowctl.features.reports.services import opened_reports
+lazy from flowctl.services.access import accounts
+lazy from flowctl.services.local import demo as demo_service
+lazy from flowctl.services.local import dev as dev_service
+lazy from flowctl.services.local import projects
+lazy from flowctl.services.networks.python_flows import source_argument
+lazy from flowctl.tui.widgets.themes import choose
 
 app = command_app()
 demo_app = command_app()
@@ -189,16 +198,14 @@ def demo(ctx: typer.Context, theme: Theme = "") -> None:
     The example is a shop with steady orders, a failing task, an approval and a bottleneck. It runs
     in a temporary folder, uses none of your clusters, and is removed when you quit.
     """
-    from flowctl.services.local import demo as service
-
     session = _session_for_daemons(ctx)
     _refuse_without_terminal()
     _check_theme(theme)
     _clean_up_at_signals()
     statuses = SimpleQueue[tuple[str, bool]]()
-    with service.running(partial(print_message, session.flags), statuses.put) as settings:
+    with demo_service.running(partial(print_message, session.flags), statuses.put) as settings:
         session.settings = settings
-        options = {"command": f":graph {service.NETWORK}", "theme": theme, "ascii": None}
+        options = {"command": f":graph {demo_service.NETWORK}", "theme": theme, "ascii": None}
         _open(session, options | {"tour": True, "statuses": statuses}, mouse=True)
     print_message(session.flags, "next: flowctl init writes a project of your own")
 
@@ -222,20 +229,17 @@ def dev(
     adds: `FLOWCTL_CONTEXT=shop-dev uvicorn ...`. It serves the webhooks on this machine, and prints
     their addresses. Without a terminal, it prints the log.
     """
-    from flowctl.cli.commands.logs import print_lines
-    from flowctl.services.local import dev as service
-    from flowctl.services.local import projects
-    from flowctl.services.networks.python_flows import source_argument
-
     session = _session_for_daemons(ctx)
     has_cockpit = not log and _can_show_cockpit(session, theme)
-    statuses = SimpleQueue[service.Status]()
+    statuses = SimpleQueue[dev_service.Status]()
     recipe = source_argument(recipe, celery=celery or (), django=django)
     place, folder = (recipe, Path.cwd()) if recipe else projects.find(Path.cwd())
-    refined = service.Refinement(tuple(map(os.path.abspath, file or ())), given_variables(variable))
+    refined = dev_service.Refinement(
+        tuple(map(os.path.abspath, file or ())), given_variables(variable)
+    )
     is_open = False
 
-    def report(status: service.Status) -> None:
+    def report(status: dev_service.Status) -> None:
         if is_open:
             statuses.put(status)
         elif status.is_error:
@@ -244,14 +248,17 @@ def dev(
             print_message(session.flags, status.text)
 
     _clean_up_at_signals()
-    with suppress(KeyboardInterrupt), service.running(place, folder, report, refined) as instance:
+    with (
+        suppress(KeyboardInterrupt),
+        dev_service.running(place, folder, report, refined) as instance,
+    ):
         session.settings = instance.settings
         hint = f"to reach it from another terminal: export {instance.variable}"
         if not has_cockpit:
-            report(service.Status(hint))
+            report(dev_service.Status(hint))
             with session.control() as control:
                 # Ends only with an interrupt, so the cockpit below is never opened.
-                for lines in service.follow_log(control):
+                for lines in dev_service.follow_log(control):
                     print_lines(session.flags, lines, follow=True)
         is_open = True
         options = {"command": f":graph {instance.network}", "theme": theme, "ascii": None}
@@ -276,8 +283,6 @@ def _can_show_cockpit(session: Session, theme: str) -> bool:
 def _check_theme(theme: str) -> None:
     """Refuse an unknown theme before the daemons start and run the app."""
     if theme:
-        from flowctl.tui.widgets.themes import choose
-
         choose(theme, os.environ)
 
 
@@ -299,16 +304,12 @@ def _remote_token(control: Control) -> Token | None:
     Raises:
         Denied: there is neither, so the cockpit would have the rights of the server.
     """
-    from flowctl.services.access import accounts  # a local cockpit does not need it
-
     # No program that is started later needs the token.
     secret = os.environ.pop("FLOWCTL_TOKEN", "")
     return None if not secret and accounts.current(control) else check(control, secret)
 
 
 def _open_report(session: Session, file: Path, options: dict[str, Any], *, mouse: bool) -> None:
-    from flowctl.features.reports.services import opened_reports
-
     with opened_reports.open_report(session.settings, file) as report:
         for part in report.about.missing:
             print_message(session.flags, f"missing in the report: {part}")
@@ -332,8 +333,6 @@ def _discard(folder: Path) -> None:
 
 def _open(session: Session, options: dict[str, Any], *, mouse: bool, **replaced: Any) -> None:
     """Run the cockpit; `replaced` are a clock and an opener in place of those of the cluster."""
-    from flowctl.cli.command_list import COMMANDS
-
     with _frame():
         # Imported objects live to the end; collecting among them costs a tenth of the start.
         gc.disable()
@@ -424,8 +423,6 @@ def _serve(session: Session, words: list[str], port: int) -> None:
 
 def _serve_all(session: Session, words: list[str], endpoint: _Endpoint) -> None:
     """Serve cockpits to all users with an API token or an account."""
-    from flowctl.services.access import accounts
-
     with _web_extra():
         from flowctl.tui.web.web import Options, serve_all
 

@@ -43,10 +43,10 @@ from flowctl.output.render.networks.changes import plan_document
 from flowctl.recipe.changes.change_text import summary
 from flowctl.recipe.load.build import default_module
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
-from flowctl.services.networks import network_edits, plugs, sockets, tasks, webhook_addresses
 from flowctl.services.networks.recipes import Plan
+lazy from flowctl.services.cluster import health, processors
+lazy from flowctl.services.networks import network_edits, plugs, sockets, tasks, webhook_addresses
 
 app = command_app(cls=KindGroup)
 

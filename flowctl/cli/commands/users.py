@@ -32,8 +32,8 @@ from flowctl.model.cluster.access import DAEMONS, Account, Right, Role
 from flowctl.output.presenters import wording
 from flowctl.output.render.basics.table import VERSION, builtin
 from flowctl.output.render.cluster import access as views
-from flowctl.services.access import account_files, accounts, callers, contexts, shared_broker
 from flowctl.services.control import Control
+lazy from flowctl.services.access import account_files, accounts, callers, contexts, shared_broker
 
 app = command_app(group=True)
 whoami_app = command_app()

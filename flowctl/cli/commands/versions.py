@@ -22,9 +22,10 @@ from flowctl.output.presenters.selection import Selection
 from flowctl.output.render.basics.table import tables
 from flowctl.output.render.networks import versions as view
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services.networks import recipes
-from flowctl.services.networks import versions as service
 from flowctl.services.object_names import refuse_unknown
+lazy from flowctl.features.backup.commands.backup import recover
+lazy from flowctl.services.networks import recipes
+lazy from flowctl.services.networks import versions as service
 
 versions_app = command_app()
 restore_app = command_app()
@@ -113,8 +114,6 @@ def restore(
     session = session_of(ctx)
     limit = seconds(timeout)
     if _is_backup(version):  # the earlier form of `recover`
-        from flowctl.features.backup.commands.backup import recover
-
         if ssh_calls.is_host():
             raise InvalidInput(
                 f"{version} is not a version, and backups are not available over SSH",

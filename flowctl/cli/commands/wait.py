@@ -22,14 +22,15 @@ from flowctl.output.presenters import kinds
 from flowctl.output.render.basics.kinds import address
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services import waiting
-from flowctl.services.calls import calls, queued, remedies
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.calls.stalled_calls import StallWatch
-from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
-from flowctl.services.networks import networks
 from flowctl.services.object_names import words
-from flowctl.services.queues import backlog, queues
+lazy from flowctl.planning.rollout_reports import sentence
+lazy from flowctl.services.calls import calls, queued, remedies, rollout_remedies
+lazy from flowctl.services.cluster import health, processors
+lazy from flowctl.services.networks import networks, rollouts
+lazy from flowctl.services.queues import backlog, queues
 
 app = command_app()
 
@@ -120,10 +121,6 @@ def _await_promotion(
     control: Control, name: str, limit: float, report: Callable[[str], None]
 ) -> tuple[str, dict[str, object]]:
     """Return the same as `_await` for a rollout; raises as `rollouts.require_promotion` does."""
-    from flowctl.planning.rollout_reports import sentence
-    from flowctl.services.calls import rollout_remedies
-    from flowctl.services.networks import rollouts  # loads the modules of plans
-
     rollout = rollouts.await_verdict(control, rollouts.find(control, name), limit, report)
     rollouts.require_promotion(
         [rollout], can_retry=rollout_remedies.has_calls_to_retry(control, rollout)

@@ -11,6 +11,10 @@ import typer
 from flowctl.errors import FlowError
 from flowctl.model.addresses import has_socket
 from flowctl.output.render.basics.kinds import KINDS, is_kind, kind_of, plural_of
+lazy from flowctl.base.config.settings import load
+lazy from flowctl.output.presenters import kinds
+lazy from flowctl.services.access import accounts, contexts
+lazy from flowctl.services.control import open_control
 
 if TYPE_CHECKING:
     from flowctl.services.control import Control
@@ -59,19 +63,14 @@ def complete_task_or_processor(ctx: typer.Context, incomplete: str) -> list[str]
 
 def complete_context(incomplete: str) -> list[str]:
     """Complete the name of a context."""
-    from flowctl.base.config.settings import load
-    from flowctl.services.access.contexts import names
-
     try:
-        return [name for name in names(load()) if name.startswith(incomplete)]
+        return [name for name in contexts.names(load()) if name.startswith(incomplete)]
     except FlowError:
         return []
 
 
 def complete_account(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete the name of an account."""
-    from flowctl.services.access import accounts
-
     account_names = read_names(
         ctx, lambda control: [account.name for account in accounts.list_accounts(control)]
     )
@@ -79,16 +78,11 @@ def complete_account(ctx: typer.Context, incomplete: str) -> list[str]:
 
 
 def _names(ctx: typer.Context, kind: str) -> list[str]:
-    from flowctl.output.presenters.kinds import names
-
-    return read_names(ctx, lambda control: names(control, kind))
+    return read_names(ctx, lambda control: kinds.names(control, kind))
 
 
 def read_names(ctx: typer.Context, names: Callable[[Control], list[str]]) -> list[str]:
     """Return the names that a function reads from the cluster; none if that fails."""
-    from flowctl.base.config.settings import load
-    from flowctl.services.control import open_control
-
     try:
         with open_control(load(overrides=_selection(ctx)), connect_timeout=1.0) as control:
             return names(control.in_environment())

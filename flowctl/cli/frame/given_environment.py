@@ -10,7 +10,6 @@ from pathlib import Path
 import typer
 from msgspec.structs import replace
 
-from flowctl.base.text import environments
 from flowctl.base.text.environments import PRODUCTION, in_environment
 from flowctl.cli.frame import effects
 from flowctl.cli.frame.effects import Changes, Effect, Network
@@ -21,6 +20,7 @@ from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import has_network
 from flowctl.output.render.basics.kinds import is_kind, kind_of
+lazy from flowctl.base.text import environments
 
 _LISTINGS = frozenset({"ls", "errors"})
 """Words of the commands that list or select objects of all apps."""

@@ -19,8 +19,8 @@ from flowctl.cli.frame.output import warn_ignored
 from flowctl.cli.frame.session import CONNECT_TIMEOUT, Session, session_of
 from flowctl.errors import FlowError, InvalidInput
 from flowctl.output.render.basics.kinds import is_kind, kind_of, plural_of
-from flowctl.services.calls import named_networks
 from flowctl.services.control import Control, open_control
+lazy from flowctl.services.calls import named_networks
 
 _SHARED_KINDS = ("node", "agent", "scheduler", "channel")
 _NAMING_OPTIONS = ("socket", "processor", "ran_by", "run", "into")

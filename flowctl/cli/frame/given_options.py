@@ -25,6 +25,7 @@ from flowctl.cli.frame.output_filters import compile_jq
 from flowctl.cli.frame.session import BEFORE_COMMAND, Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.output.render.basics.kinds import is_kind
+lazy from flowctl.cli.frame import given_environment, given_network
 
 _UNDECLARED = Effect(Changes.ALL, Network.UNUSED, Prints.LISTING)
 _CHANGING = (Changes.SELECTED, Changes.ALL)
@@ -58,12 +59,8 @@ def checked(ctx: typer.Context) -> Iterator[None]:
     _check_confirmation(session)
     _check_combinations(session.flags, given, command)
     if _may_have_environment(given):
-        from flowctl.cli.frame import given_environment  # other command lines do not need it
-
         given_environment.enter(ctx, command, effect, given)
     if session.flags.network:
-        from flowctl.cli.frame import given_network  # other command lines do not need it
-
         given_network.check(ctx, command, effect)
     _warn_of_unused(session.flags, given, _NEVER_USED[effect.prints], f"on `{command}`")
     try:

@@ -18,6 +18,7 @@ from flowctl.cli.frame.handled_options import WARNINGS
 from flowctl.cli.frame.occurrences import note_words
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.cli.frame.typer_internals import type_label
+lazy from flowctl.cli.frame.given_options import checked
 
 _NUMBERS = frozenset({"<int>", "<int range>"})
 _TEXTS = frozenset({"<str>", "<list[str]>"})
@@ -264,8 +265,6 @@ class CheckedCommand(TyperCommand):
 
     def invoke(self, ctx: Any) -> Any:
         """Run the command."""
-        from flowctl.cli.frame.given_options import checked  # help does not need it
-
         WARNINGS.clear()
         with checked(ctx):
             return super().invoke(ctx)

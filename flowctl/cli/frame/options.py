@@ -24,7 +24,7 @@ from flowctl.model.synonyms import option
 from flowctl.recipe.load.canvases import replace_keys
 from flowctl.recipe.syntax.times import seconds
 from flowctl.recipe.syntax.units import parse_size
-from flowctl.services.calls import calls
+lazy from flowctl.services.calls import calls
 
 _OPTION_TYPES: dict[Any, Any] = {float: str, tuple: list[str], dict: list[str]}
 """The types of options whose fields have another type; a float is a duration."""

@@ -12,8 +12,11 @@ from contextlib import contextmanager
 from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+lazy from shutil import get_terminal_size
+lazy from textwrap import indent
 
 from msgspec.structs import replace
+lazy import msgspec
 
 from flowctl.base.regex import lazy_compile
 from flowctl.base.system import ssh_calls
@@ -39,6 +42,8 @@ from flowctl.output.render.basics.table import (
     single,
 )
 from flowctl.output.render.basics.tones import STATUS_TONES, Tone
+lazy from flowctl.output.render.basics.yaml import to_yaml
+lazy from flowctl.portable.formats import tables
 
 if TYPE_CHECKING:
     from typer import Context
@@ -218,10 +223,6 @@ def _write_json(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
 
 def _write_yaml(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
     """Write the same text as `to_yaml` of the whole document."""
-    from textwrap import indent
-
-    from flowctl.output.render.basics.yaml import to_yaml
-
     head = ""
     is_empty = True
     for page in pages:
@@ -237,8 +238,6 @@ def _write_yaml(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
 
 
 def _write_csv(pages: Iterable[Table], flags: Flags) -> Iterator[None]:
-    from flowctl.portable.formats import tables
-
     keys: list[str] = []
     for page in pages:
         if not keys:
@@ -272,8 +271,6 @@ def show_sheet(sheet: Sheet, flags: Flags) -> None:
 def show_document(document: Any, flags: Flags) -> None:
     """Write a document as JSON (one line for jsonl), YAML, or CSV (a row for each item)."""
     if flags.output is OutputFormat.YAML and not flags.jq:
-        from flowctl.output.render.basics.yaml import to_yaml
-
         emit_yaml(to_yaml(document))
     elif flags.output is OutputFormat.JSONL or flags.jq:
         show_lines([document], flags)
@@ -304,8 +301,6 @@ def show_names(names: Iterable[object]) -> None:
 
 def show_rows(values: Iterable[Any], flags: Flags) -> None:
     """Write values as CSV: keys of objects are columns, other values are in the column `value`."""
-    from flowctl.portable.formats import tables
-
     note_handled("-o csv")
     rows = [
         value if isinstance(value, dict) else {"value": value} for value in map(builtin, values)
@@ -401,15 +396,11 @@ def show_deleted(flags: Flags, noun: str, count: int) -> None:
 
 def json_text(value: Any) -> str:
     """Return a value as indented JSON."""
-    import msgspec
-
     return msgspec.json.format(msgspec.json.encode(value), indent=2).decode() + "\n"
 
 
 def json_line(value: Any) -> str:
     """Return a value as JSON on one line."""
-    import msgspec
-
     return msgspec.json.encode(value).decode() + "\n"
 
 
@@ -445,8 +436,6 @@ def _within_terminal(table: Table) -> Table:
 
     If that leaves it too little room, the columns before it are omitted, except the first.
     """
-    from shutil import get_terminal_size  # slow to import
-
     *others, last = table.columns
     room = get_terminal_size().columns
     columns = []

@@ -5,11 +5,11 @@ from collections.abc import Callable
 
 from msgspec import structs
 
-from flowctl.base.text import texts
 from flowctl.cli.frame.session import read_stdin
 from flowctl.errors import InvalidInput, NotText
 from flowctl.model.calls.messages import Payload
-from flowctl.services.calls import calls
+lazy from flowctl.base.text import texts
+lazy from flowctl.services.calls import calls
 
 Form = Callable[[bytes], Payload]
 """Converts the given data to a payload."""

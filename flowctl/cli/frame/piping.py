@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, BinaryIO, Self
 
 from flowctl.base.clock import within
-from flowctl.base.text import texts
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.line_input import open_input
 from flowctl.cli.frame.output import emit_json, print_message, show_lines, show_rows
@@ -22,10 +21,11 @@ from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.networks.flow import Socket
 from flowctl.output.render.basics.table import builtin
 from flowctl.output.render.calls.call_tables import body_value
-from flowctl.services.calls import balancing, calls, streams
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
+lazy from flowctl.base.text import texts
+lazy from flowctl.services.calls import balancing, calls, streams
+lazy from flowctl.services.networks import sockets
 
 AHEAD = 64
 """Maximum number of concurrent calls."""

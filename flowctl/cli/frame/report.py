@@ -15,6 +15,7 @@ from flowctl.cli.frame.streams import write_stderr
 from flowctl.cli.frame.typer_internals import error_message, failed_command
 from flowctl.errors import FlowError, Misconfigured, NotFound, Problem, RecipeError, TooLarge
 from flowctl.output.render.basics.kinds import KINDS, is_kind, kind_of, plural_of
+lazy from flowctl.base.text.formatting import size
 
 
 def report_error(error: FlowError, words: Sequence[str]) -> int:
@@ -61,8 +62,6 @@ def report_usage(error: Exception, words: Sequence[str]) -> int:
 
 def out_of_memory(words: Sequence[str]) -> FlowError:
     """Return the error of a command that ran out of memory, with the size of a file on stdin."""
-    from flowctl.base.text.formatting import size
-
     if not any(word == "-" or word.endswith("=-") for word in words):
         return TooLarge("the command ran out of memory", remedy="give it more, or less to do")
     status = os.fstat(0)

@@ -12,6 +12,7 @@ from flowctl.output.render.basics.message_bodies import with_descriptions
 from flowctl.output.render.calls.call_tables import body_value
 from flowctl.portable.formats.references import MARK, whole_reference
 from flowctl.services.control import Control
+lazy from flowctl.services.values.payloads import content, self_contained
 
 
 def write_result(control: Control, result: Value, flags: Flags) -> None:
@@ -41,14 +42,11 @@ def whole_result(control: Control, result: Value) -> Value:
     """Return a result with the stored values that it refers to."""
     if MARK not in result.body:
         return unmarked_value(result)
-    from flowctl.services.values.payloads import self_contained  # its imports take time
 
     return unmarked_value(self_contained(control, result))
 
 
 def _write_stored(control: Control, result: Value) -> None:
-    from flowctl.services.values.payloads import content  # its imports take time
-
     content_type, chunks = content(control, result)
     if content_type == JSON:
         emit_json(b"".join(chunks).decode(errors="replace") + "\n")

@@ -1,6 +1,7 @@
 """Reads values that must not be on a command line, where histories would keep them."""
 
 import sys
+lazy import getpass
 
 from flowctl.base.system import ssh_calls
 from flowctl.cli.frame.session import Session, read_text
@@ -23,8 +24,6 @@ def read_secret(session: Session, prompt: str, command: str) -> str:
 
 @ssh_calls.on_client
 def _prompt_twice(prompt: str) -> str:
-    import getpass
-
     value = getpass.getpass(f"{prompt}: ", stream=sys.stderr)
     if getpass.getpass("Again: ", stream=sys.stderr) != value:
         raise InvalidInput("the two values differ: nothing was changed")

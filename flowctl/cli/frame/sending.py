@@ -13,9 +13,10 @@ from flowctl.errors import FlowError, InvalidInput, PublishFailed
 from flowctl.model.calls.canvas import Node
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.output.render.basics.table import Document
-from flowctl.services.calls import balancing, canvases
+from flowctl.services.calls import balancing
 from flowctl.services.control import Control
 from flowctl.services.outages import LastKnown, sending
+lazy from flowctl.services.calls import canvases
 
 BATCH = 5000
 BATCH_BYTES = 16 * 1024 * 1024

@@ -15,15 +15,16 @@ import typer
 from flowctl.base.clock import within
 from flowctl.base.config.settings import Settings, load
 from flowctl.base.system import ssh_calls
-from flowctl.base.text import texts
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.handled_options import note_handled
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput, NotFound, Refused
-from flowctl.services import object_names
 from flowctl.services.control import Control, open_control, without_cluster
 from flowctl.services.outages import sending
-from flowctl.services.records import send_warnings
+lazy from flowctl.base.text import texts
+lazy from flowctl.services import object_names
+lazy from flowctl.services.maintenance import database
+lazy from flowctl.services.records import send_warnings
 
 BEFORE_COMMAND = "flowctl.before_command"
 """The key in `ctx.meta` of a function that gets the parsed command before it runs."""
@@ -82,8 +83,6 @@ class Session:
         in seconds; 0 means no limit. `allow_newer` accepts a schema with which daemons of this
         version work, and `allow_older` also that of 0.8.0.
         """
-        from flowctl.services.maintenance import database
-
         if ssh_calls.is_client():
             yield without_cluster(self.settings)
             return

@@ -8,6 +8,7 @@ from typing import Any
 
 import typer
 from typer.core import TyperArgument, TyperOption
+lazy from typer._completion_shared import get_completion_script
 
 
 def error_message(error: Any) -> str:
@@ -23,8 +24,6 @@ def failed_command(error: Exception) -> str:
 
 def completion_script(program: str, variable: str, shell: str) -> str:
     """Return the completion script of any shell; `--show-completion` knows only the running one."""
-    from typer._completion_shared import get_completion_script
-
     return get_completion_script(prog_name=program, complete_var=variable, shell=shell)
 
 

@@ -26,7 +26,7 @@ from flowctl.cli.frame.streams import mute
 from flowctl.cli.ssh.link import HAS_HEARTBEATS, SILENCE, Kind, Link, Request
 from flowctl.errors import FlowError, Misconfigured, OutcomeUnknown, Refused, Unavailable
 from flowctl.features.hosts.rules.host_install import ROOT_PATH, USER_PATH
-from flowctl.features.hosts.services import ssh
+lazy from flowctl.features.hosts.services import ssh
 
 _RESTORE_TERMINAL = (
     "\x1b[?1000l\x1b[?1003l\x1b[?1015l\x1b[?1006l"  # no reports of the mouse

@@ -1,13 +1,15 @@
 """When a message is due that a plug delays."""
 
 from datetime import UTC, datetime
+lazy from email.utils import parsedate_to_datetime
+lazy from zoneinfo import ZoneInfo
 
 from flowctl.base.regex import lazy_compile
 from flowctl.errors import Malformed
-from flowctl.model.calls import field_paths
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.waits import Delay
 from flowctl.portable.tasks.durations import LONGEST_DELAY
+lazy from flowctl.model.calls import field_paths
 
 _UNIX_TEXT = lazy_compile(r"[0-9]{10,13}(\.[0-9]+)?")
 _SECONDS, _MILLISECONDS = 1e9, 1e12
@@ -47,8 +49,6 @@ def read_time(field: field_paths.Scalar, timezone: str = "UTC") -> datetime:
         ValueError: it is not a time.
     """
     if isinstance(field, str) and not _UNIX_TEXT.fullmatch(field := field.strip()):
-        from zoneinfo import ZoneInfo  # its imports take time
-
         moment = _parse(field)
         return moment if moment.tzinfo else moment.replace(tzinfo=ZoneInfo(timezone))
     if (number := float(field)) < _SECONDS:
@@ -64,7 +64,6 @@ def _parse(text: str) -> datetime:
     except ValueError:
         if not _ZONED.search(text):
             raise
-        from email.utils import parsedate_to_datetime  # its imports take time
 
         # It returns no offset for -0000.
         return parsedate_to_datetime(text.replace("-0000", "+0000"))

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, lru_cache
 from operator import attrgetter
 from typing import Any, NamedTuple
+lazy import hashlib
 
 import msgspec
 
@@ -169,7 +170,6 @@ def canonical(field: Scalar) -> str:
     shown = hide_links(field)
     if len(field) <= MAX_TEXT and field.isprintable() and shown == field:
         return field
-    import hashlib  # takes time to load
 
     digest = hashlib.sha256(field.encode(errors="surrogatepass")).hexdigest()[:32]
     start = "".join(letter if letter.isprintable() else "?" for letter in shown[:64])

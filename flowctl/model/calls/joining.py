@@ -13,7 +13,6 @@ from msgspec import Struct, structs
 
 from flowctl.errors import Malformed
 from flowctl.model.addresses import QueueName
-from flowctl.model.calls import tickets
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.field_paths import text_at
 from flowctl.model.calls.messages import Gather, Message, Outgoing
@@ -21,6 +20,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import derived_id
 from flowctl.model.networks.collectors import Collector, Collectors
 from flowctl.model.networks.flow import Argument, OnFailure, Plug, Socket
+lazy from flowctl.model.calls import tickets
 
 JOINED_BY, JOINED_WITH = "joined by", "joined with"
 """Actions of the events that link two runs: `JOINED_BY` on a value names the call of another run

@@ -10,10 +10,11 @@ from datetime import datetime
 from msgspec import Struct
 
 from flowctl.base.text.formatting import first_of
-from flowctl.model.calls import commits, runs
+from flowctl.model.calls import runs
 from flowctl.model.calls.calls import Event
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
+lazy from flowctl.model.calls import commits
 
 STARTED_RUNS = "started runs"
 """The action of these events."""

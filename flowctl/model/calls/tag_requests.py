@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import NamedTuple
+lazy import hashlib
 
 from msgspec import Struct
 
@@ -101,8 +102,6 @@ def spared_runs(rules: Iterable[TagRule]) -> set[tuple[datetime, str]]:
 
 def digest(name: str, value: str) -> str:
     """Return what stands for a tag in a rule; an empty name stands for any."""
-    import hashlib  # takes time to load
-
     return hashlib.sha256(f"{name}={spellings(value)[0]}".encode()).hexdigest()[:24]
 
 

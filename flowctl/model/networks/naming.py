@@ -4,6 +4,7 @@ Names of networks, processors and sockets contain no dots, so these names can be
 """
 
 from collections.abc import Iterable
+lazy from difflib import get_close_matches
 
 from msgspec import structs
 
@@ -139,6 +140,4 @@ def with_queue(plugs: Iterable[Plug]) -> list[Plug]:
 
 def nearest(word: str, known: Iterable[str]) -> str:
     """Return the known word most similar to `word`; empty if none is similar."""
-    from difflib import get_close_matches
-
     return next(iter(get_close_matches(word, list(known), 1)), "")

@@ -6,6 +6,8 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+lazy from flowctl.portable.celery.command_lines import application_of
+
 
 class SourceKind(StrEnum):
     """The origin of the code of a processor."""
@@ -67,7 +69,6 @@ class Source(Struct, frozen=True, kw_only=True):
         """The name of its application; with one, sockets name its tasks instead of functions."""
         if len(self.celery.split()) < 2:
             return self.target
-        from flowctl.portable.celery.command_lines import application_of  # a send never needs it
 
         return application_of(self.celery)
 

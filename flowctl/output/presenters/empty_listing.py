@@ -5,10 +5,11 @@ from contextlib import suppress
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import address_of
 from flowctl.output.presenters.selection import Selection
-from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
 from flowctl.services.object_names import refuse_unknown
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.cluster import fleet, processors
+lazy from flowctl.services.networks import sockets
 
 _EVERYWHERE = frozenset({"network", "node", "agent", "scheduler", "change"})
 """Kinds that do not belong to a network."""
@@ -25,8 +26,6 @@ def check(control: Control, kind: str, which: Selection) -> None:
     if which.agent:
         fleet.agent(control, which.agent)
     if which.calls.run_id:
-        from flowctl.services.calls import calls  # slow to import
-
         calls.run(control, which.calls.run_id)
     with suppress(InvalidInput):  # several networks have one of this name
         if which.processor:

@@ -14,16 +14,32 @@ from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.searches import RowFilter, search
 from flowctl.output.render.basics.table import Sheet, Table, bounded_table
 from flowctl.output.render.networks import flow_tables as flow_views
-from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control
-from flowctl.services.networks import plugs, sockets
 from flowctl.services.object_names import environment_of
+lazy from flowctl.features.monitoring.services import queue_rates
+lazy from flowctl.features.monitoring.services.checks import refused_deliveries
+lazy from flowctl.features.monitoring.text import queue_rates as level_views
+lazy from flowctl.output.render.calls import call_tables as traffic_views
+lazy from flowctl.output.render.calls import joins as join_views
+lazy from flowctl.output.render.calls.waits import waits
+lazy from flowctl.output.render.cluster import fleet as fleet_views
+lazy from flowctl.output.render.cluster.health import with_findings
+lazy from flowctl.planning import socket_state
+lazy from flowctl.services.cluster import fleet, health, locks, processors
+lazy from flowctl.services.editing import library
+lazy from flowctl.services.networks import (
+    networks,
+    plugs,
+    sockets,
+    unfinished_removals,
+    webhook_addresses,
+)
+lazy from flowctl.services.records import events
+lazy from flowctl.services.waits import joins
+lazy from flowctl.services.waits.waits import of_sockets
 
 
 def _list_networks(control: Control, _selection: Selection) -> Table:
-    from flowctl.services.cluster import health
-    from flowctl.services.networks import networks, unfinished_removals
-
     listed = locks.with_locks(control, networks.list_networks(control))
     deleted = [
         Network(
@@ -43,8 +59,6 @@ def _list_networks(control: Control, _selection: Selection) -> Table:
 
 
 def _describe_network(control: Control, name: str) -> Sheet:
-    from flowctl.services.networks import networks
-
     return flow_views.network_sheet(networks.topology(control, name), control.clock.now())
 
 
@@ -56,14 +70,6 @@ def _list_processors(control: Control, selection: Selection) -> Table:
 
 
 def _describe_processor(control: Control, name: str) -> Sheet:
-    from flowctl.output.render.calls import call_tables as traffic_views
-    from flowctl.output.render.cluster import fleet as fleet_views
-    from flowctl.output.render.cluster.health import with_findings
-    from flowctl.planning import socket_state
-    from flowctl.services.cluster import fleet, health
-    from flowctl.services.editing import library
-    from flowctl.services.records import events
-
     now = control.clock.now()
     processor = locks.with_locks(control, [processors.find(control, name)])[0]
     (processor,) = with_totals([processor], processors.with_copies(control, processor))
@@ -99,10 +105,6 @@ def _list_sockets(control: Control, selection: Selection) -> Table:
 
 
 def _describe_socket(control: Control, name: str) -> Sheet:
-    from flowctl.output.render.calls import joins as join_views
-    from flowctl.planning import socket_state
-    from flowctl.services.waits import joins
-
     socket = sockets.find(control, name)
     all_plugs = plugs.list_plugs(control, socket.network)
     now = control.clock.now()
@@ -121,9 +123,6 @@ def _describe_socket(control: Control, name: str) -> Sheet:
     obstacle = socket_state.held_sockets(processor).get(socket.name)
     if socket.spec.webhook is None and obstacle is None:
         return sheet
-    from flowctl.features.monitoring.services.checks import refused_deliveries
-    from flowctl.output.render.cluster.health import with_findings
-
     refused = refused_deliveries(control, socket.network)
     socket_findings = [finding for finding in refused if finding.name == socket.name]
     if obstacle:
@@ -134,7 +133,6 @@ def _describe_socket(control: Control, name: str) -> Sheet:
 def _with_webhook(control: Control, sheet: Sheet, socket: Socket) -> Sheet:
     if not socket.spec.webhook:
         return sheet
-    from flowctl.services.networks import webhook_addresses
 
     path = webhook_addresses.visible_paths(control, socket.network).get(socket.name, "")
     return flow_views.with_webhook(sheet, socket, socket.spec.webhook, path)
@@ -142,9 +140,6 @@ def _with_webhook(control: Control, sheet: Sheet, socket: Socket) -> Sheet:
 
 def _wait_tables(control: Control, waiting_sockets: Sequence[Socket]) -> list[tuple[str, Table]]:
     """Return the table of what waits at these sockets of one network, if anything does."""
-    from flowctl.output.render.calls.waits import waits
-    from flowctl.services.waits.waits import of_sockets
-
     if not waiting_sockets:
         return []
     network_plugs = plugs.list_plugs(control, waiting_sockets[0].network)
@@ -153,41 +148,26 @@ def _wait_tables(control: Control, waiting_sockets: Sequence[Socket]) -> list[tu
 
 
 def _queue_rates_table(control: Control, network: str, *names: str) -> Table:
-    # Imported here, because listings do not need the monitoring.
-    from flowctl.features.monitoring.services import queue_rates
-    from flowctl.features.monitoring.text import queue_rates as level_views
-
     rates = queue_rates.list_rates(control, network)
     selected = [queue for queue in rates if queue.name in names]
     return level_views.levels(selected, control.clock.now())
 
 
 def _list_joins(control: Control, selection: Selection) -> Table:
-    from flowctl.output.render.calls import joins as join_views
-    from flowctl.services.waits import joins
-
     first_joins = joins.oldest(control, selection.network, selection.processor)
     return bounded_table(first_joins, lambda rows: join_views.joins(rows, control.clock.now()))
 
 
 def _all_joins(control: Control, selection: Selection) -> Iterator[Table]:
-    from flowctl.output.render.calls import joins as join_views
-    from flowctl.services.waits import joins
-
     listed = joins.list_joins(control, selection.network, selection.processor)
     yield join_views.joins(listed, control.clock.now())
 
 
 def _search_joins(control: Control, selection: Selection, matching: RowFilter) -> Table:
-    from flowctl.services.waits import joins
-
     return search(_all_joins(control, selection), matching, joins.MOST_PILES, "oldest")
 
 
 def _describe_join(control: Control, name: str) -> Sheet:
-    from flowctl.output.render.calls import joins as join_views
-    from flowctl.services.waits import joins
-
     row, values = joins.find(control, name)
     return join_views.join_sheet(row, values, control.clock.now())
 

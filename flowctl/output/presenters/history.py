@@ -10,9 +10,9 @@ from flowctl.output.render.basics.searches import RowFilter, search
 from flowctl.output.render.basics.table import Sheet, Table, bounded_table, tables
 from flowctl.output.render.networks import history as history_views
 from flowctl.output.render.networks import versions as version_views
-from flowctl.services import change_log, object_names
 from flowctl.services.control import Control
-from flowctl.services.networks import versions
+lazy from flowctl.services import change_log, object_names
+lazy from flowctl.services.networks import versions
 
 _ROWS = 50
 """The least number of rows of `ls`."""

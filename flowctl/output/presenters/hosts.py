@@ -4,8 +4,10 @@ from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.table import Sheet, Table
 from flowctl.output.render.cluster import fleet as fleet_views
 from flowctl.output.render.networks import flow_tables as flow_views
-from flowctl.services.cluster import fleet, reserved
 from flowctl.services.control import Control
+lazy from flowctl.output.render.cluster.health import with_findings
+lazy from flowctl.planning import findings, load_findings
+lazy from flowctl.services.cluster import fleet, reserved
 
 
 def _list_nodes(control: Control, _selection: Selection) -> Table:
@@ -26,9 +28,6 @@ def _list_agents(control: Control, _selection: Selection) -> Table:
 
 
 def _describe_agent(control: Control, name: str) -> Sheet:
-    from flowctl.output.render.cluster.health import with_findings
-    from flowctl.planning import findings, load_findings
-
     agent = fleet.observed_agent(control, name)
     now = control.clock.now()
     deployments, workers = fleet.agent_assignments(control, name)

@@ -10,7 +10,7 @@ from flowctl.output.presenters import wording
 from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.table import Sheet, Table
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets, task_names
+lazy from flowctl.services.networks import sockets, task_names
 
 _MODULES = {
     "flowctl.output.presenters.flow_objects": (

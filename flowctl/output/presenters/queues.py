@@ -13,13 +13,19 @@ from flowctl.model.summaries import QueueRow, urgency
 from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.searches import RowFilter, search_objects
 from flowctl.output.render.basics.table import Sheet, Table, bounded_table, builtin, tables
-from flowctl.output.render.calls import backlog_tags as tag_views
-from flowctl.output.render.calls import call_tables as traffic_views
 from flowctl.output.render.cluster.health import with_findings
 from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog_tags, hidden_messages, orphaned_queues, queues, trash
-from flowctl.services.waits import blocked_messages
+lazy from flowctl.output.render.calls import backlog_tags as tag_views
+lazy from flowctl.output.render.calls import call_tables as traffic_views
+lazy from flowctl.services.queues import (
+    backlog_tags,
+    hidden_messages,
+    orphaned_queues,
+    queues,
+    trash,
+)
+lazy from flowctl.services.waits import blocked_messages
 
 
 def _queues(control: Control, which: Selection) -> Table:

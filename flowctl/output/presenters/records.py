@@ -28,11 +28,11 @@ from flowctl.output.render.basics.table import (
 from flowctl.output.render.calls import call_tables as traffic_views
 from flowctl.output.render.calls.traces import separate_runs_text, trace_document
 from flowctl.output.render.networks import flow_tables as flow_views
-from flowctl.services.calls import calls, earlier_replays, queued, run_states, run_summaries
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.services.records import call_pages, events, separate_runs, tags
-from flowctl.services.waits import waits
+lazy from flowctl.services.calls import calls, earlier_replays, queued, run_states, run_summaries
+lazy from flowctl.services.records import call_pages, events, input_search, separate_runs, tags
+lazy from flowctl.services.waits import waits
 
 _EVENTS = 100
 """The least number of listed events."""
@@ -81,7 +81,6 @@ def _with_input_matches(
     """Return the filter of the matches, with the note of a complete search or with its cut."""
     if not call_filter.input_text:
         return call_filter, "", ()
-    from flowctl.services.records import input_search  # other listings do not need it
 
     matches, note, is_complete = input_search.resolve(control, call_filter)
     return (matches, note, ()) if is_complete else (matches, "", (Cut(note),))

@@ -14,9 +14,9 @@ from flowctl.output.presenters.records import describe_run
 from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.searches import MOST_SEARCHED, RowFilter, search
 from flowctl.output.render.basics.table import Sheet, Table, tables
-from flowctl.output.render.calls import run_lists
 from flowctl.services.control import Control
-from flowctl.services.runs import run_list
+lazy from flowctl.output.render.calls import run_lists
+lazy from flowctl.services.runs import run_list
 
 
 def run_filter(selection: Selection) -> RunFilter:

@@ -13,8 +13,8 @@ from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.searches import RowFilter, search
 from flowctl.output.render.basics.table import Sheet, Table
 from flowctl.output.render.networks import schedules as schedule_views
-from flowctl.services.calls import beat_entries, keyed_schedules, schedule_list, schedules
 from flowctl.services.control import Control
+lazy from flowctl.services.calls import beat_entries, keyed_schedules, schedule_list, schedules
 
 _WHOLE_PAGE_SIZE = 5_000
 

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from flowctl.model.cuts import at_limit
 from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.table import Sheet, Table
-from flowctl.output.render.calls import waits as wait_views
 from flowctl.services.control import Control
-from flowctl.services.waits import waits
+lazy from flowctl.output.render.calls import waits as wait_views
+lazy from flowctl.services.waits import waits
 
 _GROUPS = 100
 """Partitions or joins in the details of a wait."""

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from flowctl.model.networks.words import GATHER, OF_RECIPES, Words
 from flowctl.output.render.basics.searches import RowFilter
 from flowctl.output.render.basics.table import Column, Document, Sheet, Table
-from flowctl.services import object_names
 from flowctl.services.control import Control
+lazy from flowctl.services import object_names
 
 _NAMING_KINDS = {
     "change": ("objects", "result"),

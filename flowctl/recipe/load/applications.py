@@ -27,10 +27,10 @@ from flowctl.recipe.load.build import TIMES, Values, build
 from flowctl.recipe.load.inheritance import Inheritance
 from flowctl.recipe.load.protections import extend_protections, is_protected
 from flowctl.recipe.load.read import read
-from flowctl.recipe.syntax import struct_keys
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import MappingNode, Node, child, entries_of, tree_of
 from flowctl.recipe.syntax.schema import PROCESSOR
+lazy from flowctl.recipe.syntax import struct_keys
 
 _CODE_KEYS = frozenset(
     {"source", "requirements", "env", "env_file", "python", "container", "run_as", "fork_executors"}

@@ -16,7 +16,6 @@ from typing import Any
 
 from msgspec import structs
 
-from flowctl.base.text import path_text
 from flowctl.model.addresses import address_prefix
 from flowctl.model.networks import source as sources
 from flowctl.model.networks.flow import (
@@ -39,11 +38,12 @@ from flowctl.recipe.load import canvases
 from flowctl.recipe.load.inheritance import Inheritance, entry_name
 from flowctl.recipe.load.nodes import inline, needs_task, no_source, schemas
 from flowctl.recipe.load.pages import build_pages
-from flowctl.recipe.syntax import requirements
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.scalars import AUTO
 from flowctl.recipe.syntax.schema import CODE_KEYS
 from flowctl.recipe.syntax.struct_keys import construct, keys
+lazy from flowctl.base.text import path_text
+lazy from flowctl.recipe.syntax import requirements
 
 Values = Mapping[str, Any]
 TIMES = ("cron", "every", "at")

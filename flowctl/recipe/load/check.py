@@ -19,9 +19,9 @@ from flowctl.recipe.load.partitions import check_partitions
 from flowctl.recipe.load.schedules import check_schedule
 from flowctl.recipe.load.tasks import Read, check_tasks
 from flowctl.recipe.load.wiring import check_wiring
-from flowctl.recipe.syntax import requirements
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.scalars import is_function
+lazy from flowctl.recipe.syntax import requirements
 
 
 def check(

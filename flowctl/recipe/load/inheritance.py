@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from flowctl.base.text import path_text
+lazy from flowctl.base.text import path_text
 
 KeyPath = tuple[str, ...]
 Values = Mapping[str, Any]

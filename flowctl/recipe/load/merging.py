@@ -12,13 +12,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from flowctl.base.text import path_text
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.schedule import Schedule
 from flowctl.recipe.load.build import TIMES, Values, plug_within
 from flowctl.recipe.load.inheritance import INHERITED, Inheritance, KeyPath, entry_name
 from flowctl.recipe.load.read import read
-from flowctl.recipe.syntax import requirements, scalars
+from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import (
     OVERRIDE,
@@ -45,6 +44,8 @@ from flowctl.recipe.syntax.kinds import (
 )
 from flowctl.recipe.syntax.schema import CODE_KEYS, ENV_FILE_LIST, PLUG, PROCESSOR, RECIPE, SOCKET
 from flowctl.recipe.syntax.struct_keys import keys
+lazy from flowctl.base.text import path_text
+lazy from flowctl.recipe.syntax import requirements
 
 _ALTERNATIVES = (
     {"concurrency", "scale"},

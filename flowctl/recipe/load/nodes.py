@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from flowctl.model.addresses import processor_of, socket_name
-from flowctl.model.calls import field_paths
 from flowctl.model.calls.awaited_events import WAIT_PREFIX
 from flowctl.model.declarations import declared_fields
 from flowctl.model.networks.flow import (
@@ -32,6 +31,7 @@ from flowctl.model.networks.webhooks import Scheme, Webhook
 from flowctl.recipe.load.canvases import check_canvases
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.json_schema import schema_problem
+lazy from flowctl.model.calls import field_paths
 
 Values = Mapping[str, Any]
 Placed = Sequence[tuple[str, PlugSpec]]

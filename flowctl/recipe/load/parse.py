@@ -13,7 +13,6 @@ from typing import Any
 import yaml
 from msgspec import structs
 
-from flowctl.base.text import texts
 from flowctl.errors import NotText, Problem, RecipeError
 from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import NetworkSpec
@@ -64,6 +63,7 @@ from flowctl.recipe.syntax.yaml_errors import (
     explain,
     misplaced_blank,
 )
+lazy from flowctl.base.text import texts
 
 LARGEST = 1_000_000
 """Maximum length of a recipe in characters."""

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from msgspec import Struct
+lazy import jsonschema_rs
 
 _REFERENCES = ("$ref", "$dynamicRef", "$recursiveRef")
 _MOST = 50
@@ -69,8 +70,6 @@ class Contract:
     """
 
     def __init__(self, text: str, formats: dict[str, Callable[[str], bool]] | None = None) -> None:
-        import jsonschema_rs
-
         self._validator: Any = jsonschema_rs.validator_for(
             json.loads(text),
             offline=True,

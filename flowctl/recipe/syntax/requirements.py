@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 from urllib.parse import quote, unquote, urlsplit
 
-from flowctl.base.text import path_text
 from flowctl.model.networks.source import SourceKind
+lazy from flowctl.base.text import path_text
 
 ARCHIVES = (".whl", ".zip", ".tar", ".tgz", ".gz", ".bz2", ".xz", ".tbz", ".txz", ".tlz", ".lzma")
 """Endings by which pip recognises the file of a package."""

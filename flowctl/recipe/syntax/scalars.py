@@ -17,11 +17,10 @@ from typing import Any
 
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import has_network, split_name
-from flowctl.model.calls import field_paths
 from flowctl.model.calls.canvas import Node
 from flowctl.portable.celery import command_lines
 from flowctl.portable.tasks import tags
-from flowctl.recipe.syntax import expression, safe_arguments
+from flowctl.recipe.syntax import safe_arguments
 from flowctl.recipe.syntax.document import Scalar
 from flowctl.recipe.syntax.kinds import Anything, Forms, ListOf, Plain
 from flowctl.recipe.syntax.units import (
@@ -33,6 +32,8 @@ from flowctl.recipe.syntax.units import (
     parse_size,
     size_text,
 )
+lazy from flowctl.model.calls import field_paths
+lazy from flowctl.recipe.syntax import expression
 
 NAME = r"[A-Za-z][A-Za-z0-9_-]{0,62}"
 _HOST = r"[A-Za-z0-9][A-Za-z0-9._-]{0,252}"

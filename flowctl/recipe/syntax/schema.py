@@ -19,7 +19,7 @@ from flowctl.model.networks.flow import (
 )
 from flowctl.model.networks.pages import Pin
 from flowctl.model.networks.schedule import Schedule
-from flowctl.recipe.syntax import kinds, scalars
+from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.kinds import (
     Anything,
     Forms,
@@ -31,6 +31,7 @@ from flowctl.recipe.syntax.kinds import (
     Variants,
 )
 from flowctl.recipe.syntax.struct_keys import keys
+lazy from flowctl.recipe.syntax import kinds
 
 _MODULE = Key(
     "module",

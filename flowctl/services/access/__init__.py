@@ -1,5 +1,1 @@
 """Who may connect, and how: accounts, tokens, contexts and secrets."""
-
-from flowctl.base.lazy_modules import load_on_first_use
-
-load_on_first_use(__name__)

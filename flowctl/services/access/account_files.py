@@ -25,7 +25,7 @@ from flowctl.base.config.settings import Settings
 from flowctl.base.config.url_files import NamedFile, files_in, with_files
 from flowctl.base.system.files import write_atomically
 from flowctl.errors import InvalidInput, Misconfigured
-from flowctl.services.access import contexts
+lazy from flowctl.services.access import contexts
 
 _PUBLIC_PART = re.compile(
     r"-----BEGIN ((?:TRUSTED )?CERTIFICATE|X509 CRL)-----[A-Za-z0-9+/=\s]+-----END \1-----"

@@ -19,20 +19,21 @@ from typing import TYPE_CHECKING
 
 from flowctl.base.config.addresses import with_login
 from flowctl.base.config.contexts import DEFAULT, Context
-from flowctl.base.text import environments
 from flowctl.base.text.formatting import first_of
 from flowctl.broker.rabbit.management.permissions import is_unlimited
 from flowctl.errors import Conflict, Denied, FlowError, InvalidInput, NotFound, Refused, Unavailable
 from flowctl.model.addresses import address_of, socket_prefix
 from flowctl.model.cluster.access import DAEMONS, LIMITED, RIGHTS, Account, Right, Role
 from flowctl.recipe.syntax.scalars import NAME
-from flowctl.services import change_log
-from flowctl.services.access import callers
 from flowctl.services.control import Control, current_user
-from flowctl.services.queues import queues
+lazy from flowctl.base.text import environments
+lazy from flowctl.broker.rabbit.management.management import RabbitAccounts
+lazy from flowctl.services import change_log
+lazy from flowctl.services.access import callers
+lazy from flowctl.services.queues import queues
 
 if TYPE_CHECKING:
-    from flowctl.broker.rabbit.management.management import RabbitAccounts, SavedUser
+    from flowctl.broker.rabbit.management.management import SavedUser
 
 _AFTER_UPDATE = "can send to it after an administrator has run `flowctl user update NAME`"
 
@@ -284,8 +285,6 @@ def renew_permissions(control: Control, accounts: Sequence[Account]) -> str:
 
 def problems(control: Control, management: str = "") -> Iterator[tuple[str, str]]:
     """Yield what keeps accounts from working or from being changed, each with its remedy."""
-    from flowctl.broker.rabbit.management.management import RabbitAccounts
-
     store = control.store
     logged_in = control.store.accounts.current()
     is_administrator = logged_in is None or logged_in.may(Right.ADMINISTER)
@@ -393,7 +392,6 @@ def _users(control: Control, management: str) -> RabbitAccounts:
                 "then flowctl recover FILE with the URLs of both servers"
             ),
         )
-    from flowctl.broker.rabbit.management.management import RabbitAccounts
 
     users = RabbitAccounts(control.settings.broker, management)
     users.check()

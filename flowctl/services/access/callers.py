@@ -8,9 +8,9 @@ from flowctl.base.text.environments import check_pattern, is_pattern
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import Address, has_socket, network_in
 from flowctl.model.cluster.access import Account, Role, Token
-from flowctl.services import task_lookup
 from flowctl.services.control import Control
 from flowctl.services.object_names import split
+lazy from flowctl.services import task_lookup
 
 
 def limited_to[Login: (Account, Token)](

@@ -9,14 +9,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
+lazy import tomlkit
 
 from flowctl.base.config import toml_source
 from flowctl.base.config.contexts import DEFAULT, Context, check
 from flowctl.base.config.settings import Settings, known_contexts, redact
 from flowctl.base.config.ssh_addresses import ssh_url
 from flowctl.base.system.files import write_atomically
-from flowctl.base.text import texts
 from flowctl.errors import Conflict, InvalidInput, Misconfigured, NotFound
+lazy from flowctl.base.text import texts
 
 if TYPE_CHECKING:
     from tomlkit import TOMLDocument
@@ -173,15 +174,11 @@ def write_private(file: str, text: str) -> None:
 
 
 def _table(*, super_table: bool) -> Any:
-    from tomlkit import table
-
-    return table(is_super_table=super_table)
+    return tomlkit.table(is_super_table=super_table)
 
 
 def _rewrite(config: Path, change: Callable[[TOMLDocument], None]) -> None:
     """Change the file in one step, readable by its owner only: it may hold passwords."""
-    import tomlkit
-
     config = config.resolve()  # it may be a symbolic link
     try:
         config.parent.mkdir(parents=True, exist_ok=True, mode=0o700)

@@ -8,11 +8,10 @@ from msgspec import structs
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import Refused
 from flowctl.model.addresses import address_prefix
-from flowctl.model.cluster.access import Account, Right
-from flowctl.services import change_log
-from flowctl.services.access import accounts
-from flowctl.services.access.callers import Login
+from flowctl.model.cluster.access import Account, Right, Token
 from flowctl.services.control import Control
+lazy from flowctl.services import change_log
+lazy from flowctl.services.access import accounts
 
 _DELETED = "~deleted"
 """A suffix that makes a name which no network can have.
@@ -118,7 +117,7 @@ def _remove(control: Control, network: str) -> list[Account]:
     return changed
 
 
-def _without_network(login: Login, network: str) -> Login:
+def _without_network[Login: (Account, Token)](login: Login, network: str) -> Login:
     networks = tuple(name for name in login.networks if name != network)
     sockets = tuple(name for name in login.sockets if not name.startswith(address_prefix(network)))
     if not networks:

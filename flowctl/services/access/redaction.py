@@ -14,8 +14,8 @@ from flowctl.base.config.adaptor_urls import secrets_in
 from flowctl.base.config.settings import Settings
 from flowctl.errors import FlowError
 from flowctl.model.networks.secret import MIN_LENGTH
-from flowctl.services.access import contexts, secret_keys
 from flowctl.services.control import Control
+lazy from flowctl.services.access import contexts, secret_keys
 
 STARS = "***"
 _SHORTEST_VARIABLE = 6

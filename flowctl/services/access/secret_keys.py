@@ -11,10 +11,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from flowctl.base.system import file_locks
-from flowctl.base.text import texts
 from flowctl.errors import Malformed, Misconfigured, NotText, Refused
 from flowctl.model.addresses import address_of
 from flowctl.model.networks.secret import Secret
+lazy from flowctl.base.config.encryption import PREFIX, decrypt, id_of, public_key_of
+lazy from flowctl.base.text import texts
 
 REMEDY = "copy the file from a host that has it: see docs/guides/secrets.md"
 
@@ -38,10 +39,6 @@ class PrivateKeys:
             Refused: its key is not in the file, or it was not encrypted for this secret.
             Misconfigured: the file cannot be used.
         """
-        from flowctl.base.config import (
-            encryption,  # loads slowly, and most processors have no secrets
-        )
-
         name = address_of(secret.network, secret.name)
         private = None
         with suppress(Misconfigured):  # the file may have been repaired since
@@ -56,7 +53,7 @@ class PrivateKeys:
                 remedy=REMEDY,
             )
         try:
-            return encryption.decrypt(secret.encrypted, private, name)
+            return decrypt(secret.encrypted, private, name)
         except Malformed as error:
             raise Refused(
                 f"secret {name} cannot be decrypted: {error.message}",
@@ -122,11 +119,9 @@ def _read_text(path: Path) -> str:
 
 
 def _keys_by_id(text: str, path: Path) -> dict[str, str]:
-    from flowctl.base.config import encryption
-
     # Earlier releases appended a key to a last line that had no line break.
-    keys = text.replace(encryption.PREFIX, f" {encryption.PREFIX}").split()
+    keys = text.replace(PREFIX, f" {PREFIX}").split()
     try:
-        return {encryption.id_of(encryption.public_key_of(key)): key for key in keys}
+        return {id_of(public_key_of(key)): key for key in keys}
     except Malformed as error:
         raise Misconfigured(f"{path} does not contain keys for secrets", remedy=REMEDY) from error

@@ -5,6 +5,8 @@ from collections.abc import Sequence
 from flowctl.base.text.formatting import plural
 from flowctl.model.cluster.access import Account
 from flowctl.services.control import Control
+lazy from flowctl.broker.rabbit.management.management import RabbitAccounts
+lazy from flowctl.broker.rabbit.management.permissions import permissions_of, usable
 
 REMEDY = (
     "move flowctl to a separate virtual host: "
@@ -24,9 +26,6 @@ def exposure(control: Control, accounts: Sequence[Account], management: str = ""
     Raises:
         Unavailable: the management API does not answer, or refuses this user.
     """
-    from flowctl.broker.rabbit.management.management import RabbitAccounts
-    from flowctl.broker.rabbit.management.permissions import permissions_of, usable
-
     queues, exchanges = RabbitAccounts(control.settings.broker, management, _TIMEOUT).foreign()
     exposed = {}
     for account in accounts:

@@ -9,9 +9,9 @@ from hashlib import sha256
 from flowctl.errors import Denied, InvalidInput
 from flowctl.model.cluster.access import DAEMONS, Role, Token
 from flowctl.recipe.syntax.scalars import NAME
-from flowctl.services import change_log
-from flowctl.services.access import callers
 from flowctl.services.control import Control, current_user
+lazy from flowctl.services import change_log
+lazy from flowctl.services.access import callers
 
 PREFIX = "flowctl_"
 """Begins every secret, so that scanners recognise one that was published by mistake."""

@@ -1,5 +1,1 @@
 """Making calls: send, wait, cancel, retry and schedule."""
-
-from flowctl.base.lazy_modules import load_on_first_use
-
-load_on_first_use(__name__)

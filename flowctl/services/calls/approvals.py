@@ -42,13 +42,14 @@ from flowctl.model.cluster.journal import Author
 from flowctl.model.cuts import Bounded, bounded
 from flowctl.model.ids import CallId, is_id
 from flowctl.model.networks.flow import Socket
-from flowctl.services import change_log
-from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks.renamed_queues import present_sockets
 from flowctl.services.object_names import scope
-from flowctl.services.queues import stored_calls
-from flowctl.services.records import tags as run_tags
+lazy from flowctl.services import change_log
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.queues import stored_calls
+lazy from flowctl.services.records import tags as run_tags
+lazy from flowctl.services.values.payloads import with_stored_json
 
 MAX_NAME = 80
 """Characters of the name that the user of a link, or a program, gives."""
@@ -321,8 +322,6 @@ def find_by_link(control: Control, token: str) -> Approval:
 
 def whole_value(control: Control, approval: Approval) -> Value | None:
     """Return the value of an approval with the content of its stored texts, lists and objects."""
-    from flowctl.services.values.payloads import with_stored_json  # its imports take time
-
     if approval.value is None:
         return None
     with suppress(NotFound, Malformed, Misconfigured):  # its references still describe it

@@ -20,8 +20,8 @@ from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.tasks.signatures import arguments_of
 from flowctl.recipe.load.typed_contracts import first_violation, has_validator
-from flowctl.services.cluster import health
 from flowctl.services.control import Control
+lazy from flowctl.services.cluster import health
 
 _CLOSED = '"additionalProperties":false'
 _OPEN = '"additionalProperties":true'

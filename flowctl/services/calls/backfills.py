@@ -21,10 +21,10 @@ from flowctl.model.networks.schedule import Catchup, Schedule
 from flowctl.model.networks.stored_schedules import StoredSchedule
 from flowctl.planning.schedule import due_text, times_between, zone_of
 from flowctl.recipe.syntax.times import moment
-from flowctl.services import change_log
-from flowctl.services.calls import schedules
 from flowctl.services.control import Control
-from flowctl.services.records import retention
+lazy from flowctl.services import change_log
+lazy from flowctl.services.calls import schedules
+lazy from flowctl.services.records import retention
 
 MAX_TIMES = 10_000
 """Due times in one backfill."""

@@ -8,11 +8,11 @@ from flowctl.errors import FlowError, InvalidInput
 from flowctl.model.calls.messages import DEFAULT_OPTIONS, Payload, SendOptions
 from flowctl.model.ids import CallId, call_ids, new_id
 from flowctl.model.networks.flow import Socket
-from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
-from flowctl.services.queues import backlog, queues
-from flowctl.services.records import keys
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.networks import sockets
+lazy from flowctl.services.queues import backlog, queues
+lazy from flowctl.services.records import keys
 
 
 class SendTarget(Struct, frozen=True, kw_only=True):

@@ -52,12 +52,19 @@ from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.formats.references import LARGE, MARK, SIGN
-from flowctl.services.calls import json_text
 from flowctl.services.calls.publishing import publish, publish_stored
 from flowctl.services.control import Control
 from flowctl.services.outages import sending
-from flowctl.services.queues import stored_calls
-from flowctl.services.records import keys
+lazy from flowctl.model.calls.keyed_inputs import fingerprints_of_send
+lazy from flowctl.services.calls import json_text
+lazy from flowctl.services.calls.argument_checks import check as check_arguments
+lazy from flowctl.services.calls.restarts import restart as restart_call
+lazy from flowctl.services.calls.sent_events import prepare as prepare_event
+lazy from flowctl.services.queues import stored_calls
+lazy from flowctl.services.records import keys, repeated_keys
+lazy from flowctl.services.values.payloads import store_payloads
+lazy from flowctl.services.values.sent_references import checked as checked_references
+lazy from flowctl.services.values.stored_fields import for_sender as stored_fields_for_sender
 
 QUEUED = "the call waits in its queue"
 NO_RECORD = "nothing is on record: the call waits in its queue, or its record is gone"
@@ -154,9 +161,8 @@ def restart_failed(
     """Apply that option to the result of `messages`; also return what is stored by that."""
     if not options.restart_failed:
         return prepared, []
-    from flowctl.services.calls import restarts  # few senders need it
 
-    return restarts.restart(control, socket, prepared, options.delay)
+    return restart_call(control, socket, prepared, options.delay)
 
 
 def publish_restarts(
@@ -202,9 +208,6 @@ def compare_keyed(
 ) -> None:
     """Warn if the keys of accepted messages have been used with other arguments."""
     if sent and sent[0].keyed:
-        from flowctl.model.calls.keyed_inputs import fingerprints_of_send  # their imports take time
-        from flowctl.services.records import repeated_keys
-
         inputs = fingerprints_of_send(sent)
         withheld = inputs.keys() - {message.id for message in published}
         repeated_keys.check(control, socket.network, inputs, delay=delay, withheld=withheld)
@@ -300,18 +303,12 @@ def messages(
     An event without a key gets the ID that follows from its value instead.
     """
     if socket.spec.named_by:
-        from flowctl.services.calls import sent_events  # its imports take time
-
-        ids, options = sent_events.prepare(control, socket, payloads, options, ids)
+        ids, options = prepare_event(control, socket, payloads, options, ids)
     payloads = sendable(control, socket.network, payloads, socket.name)
     if socket.task and socket.task.result and not options.is_checked:
-        from flowctl.services.calls import argument_checks  # its imports take time
-
-        argument_checks.check(control, socket, payloads)
+        check_arguments(control, socket, payloads)
     if (socket.spec.tags or socket.spec.join.field) and any(MARK in p.body for p in payloads):
-        from flowctl.services.values import stored_fields  # its imports take time
-
-        payloads = stored_fields.for_sender(control, socket, payloads)
+        payloads = stored_fields_for_sender(control, socket, payloads)
     if socket.spec.join.field:
         _check_join_field(socket, payloads)
     ids = ids or keys.ids_of_send(control, socket, options, range(len(payloads)))
@@ -378,8 +375,6 @@ def sendable(
     payloads = with_checked_references(control, payloads)
     for payload in payloads:
         if len(payload.body) > LARGE or type(payload) is ObjectPayload:
-            from flowctl.services.values.payloads import store_payloads  # its imports take time
-
             return store_payloads(control, network, payloads, socket)
     return payloads
 
@@ -388,9 +383,7 @@ def with_checked_references(control: Control, payloads: Sequence[Payload]) -> Se
     """Return payloads whose references the sender may use; see `sent_references.checked`."""
     for payload in payloads:
         if SIGN in payload.body and MARK in payload.body:
-            from flowctl.services.values import sent_references  # its imports take time
-
-            return sent_references.checked(control, payloads)
+            return checked_references(control, payloads)
     return payloads
 
 

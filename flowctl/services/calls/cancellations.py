@@ -21,12 +21,12 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, is_id
 from flowctl.model.networks.flow import Track
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services import change_log
-from flowctl.services.calls import calls
 from flowctl.services.calls.confirmations import Recipients, Request, await_unconfirmed, is_over
 from flowctl.services.control import Control
-from flowctl.services.queues import queues, stored_calls
-from flowctl.services.records import call_changes
+lazy from flowctl.services import change_log
+lazy from flowctl.services.calls import calls, queued
+lazy from flowctl.services.queues import queues, stored_calls
+lazy from flowctl.services.records import call_changes
 
 CONFIRM_TIMEOUT = 10.0
 """Seconds within which workers must confirm a cancellation."""
@@ -122,7 +122,6 @@ def _find_queued(control: Control, name: str) -> list[Call]:
     """Return a call without a record, if the right to cancel it depends on where it waits."""
     if not control.networks and not control.store.flows.locks():
         return []
-    from flowctl.services.calls import queued
 
     control.may_write(Right.SEND, *control.limits())
     unsearched: set[str] | None = None
@@ -332,7 +331,6 @@ def check_reach(control: Control, kind: str, id_: str) -> tuple[str, ...]:
     networks = control.store.accounts.limits()
     if not networks or control.store.traffic.runs.state(id_):
         return ()
-    from flowctl.services.calls import queued
 
     try:
         queued.find_first(control, id_)

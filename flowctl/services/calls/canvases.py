@@ -51,14 +51,15 @@ from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.recipe.load.canvases import rename_sockets
-from flowctl.recipe.syntax import expression
-from flowctl.services import object_names
-from flowctl.services.calls import publishing
 from flowctl.services.calls.calls import cancelled_key, sendable, with_current_span
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
 from flowctl.services.outages import committing, needing_database, sending
-from flowctl.services.records import canvas_keys, keys, repeated_keys, send_warnings
+lazy from flowctl.recipe.syntax import expression
+lazy from flowctl.services import object_names
+lazy from flowctl.services.calls import publishing
+lazy from flowctl.services.calls.restarts import plan as plan_restart
+lazy from flowctl.services.networks import sockets
+lazy from flowctl.services.records import canvas_keys, keys, repeated_keys, send_warnings
 
 if TYPE_CHECKING:
     from flowctl.state.calls.restarted_keys import RestartPlan
@@ -212,10 +213,9 @@ def _plan_restart(
     """Return the IDs that canvases have after a restart of their keys, and its plan."""
     if not options.restart_failed:
         return ids, None
-    from flowctl.services.calls import restarts  # few senders need it
 
     control.may_write(Right.SEND, network)
-    planned = restarts.plan(control, ids)
+    planned = plan_restart(control, ids)
     if planned.successors:  # the new ID has no record that shows whose key this is
         canvas_keys.refuse_other_work(control, min(planned.successors), step_sockets)
     return [planned.successors.get(id_, id_) for id_ in ids], planned

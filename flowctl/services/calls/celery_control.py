@@ -15,15 +15,16 @@ from flowctl.model.addresses import name_in_prefix, queue_prefix
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.ids import CallId
 from flowctl.model.states import AgentStatus, DeploymentStatus
-from flowctl.planning import socket_state
 from flowctl.portable.celery.entries import sends_id
 from flowctl.portable.celery.names import BEAT_PROCESSOR, OTHER_TASKS, call_id_of, own_call_id
 from flowctl.portable.celery.support import UNKNOWN, effect_of
 from flowctl.portable.celery.support_worker import COMMANDS, Refusal
-from flowctl.services.calls import celery_commands, celery_requests
+from flowctl.services.calls import celery_requests
 from flowctl.services.calls.celery_requests import Node
 from flowctl.services.control import Control
-from flowctl.services.queues import celery_queues, queues
+lazy from flowctl.planning import socket_state
+lazy from flowctl.services.calls import celery_commands
+lazy from flowctl.services.queues import celery_queues, queues
 
 _SILENCE = timedelta(seconds=30)
 """Without a scheduler, the status of an agent that has died does not change."""

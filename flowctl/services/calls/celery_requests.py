@@ -19,7 +19,7 @@ from flowctl.portable.celery.messages import CELERY, REST, unpack_arguments
 from flowctl.portable.celery.names import task_id_of
 from flowctl.portable.formats.references import ids_in
 from flowctl.services.control import Control
-from flowctl.services.queues import celery_queues
+lazy from flowctl.services.queues import celery_queues
 
 _MOST_DELAYED = 10_000
 """The delayed calls of each task that are listed."""

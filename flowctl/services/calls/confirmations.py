@@ -17,9 +17,10 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.cancellation_keys import ANYWHERE, Recipient
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL
-from flowctl.services import waiting
 from flowctl.services.control import Control
 from flowctl.services.waiting import ConditionState
+lazy from flowctl.services import waiting
+lazy from flowctl.services.calls import queued
 
 Request = CallId | Cancelled
 """The cancellation of a call, or that of a run or of its tagged calls."""
@@ -116,8 +117,6 @@ class Recipients:
 
     def _find(self, call_id: str) -> Call | None:
         """Return the record of a call, or what its message shows."""
-        from flowctl.services.calls import queued  # its imports take time
-
         if recorded := self._control.store.traffic.calls.find([call_id]):
             return recorded[0]
         if call_id not in self._queued and SystemClock.monotonic() < self._search_until:

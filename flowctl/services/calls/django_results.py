@@ -21,10 +21,11 @@ from flowctl.model.states import CallStatus
 from flowctl.portable.celery.entries import Entry
 from flowctl.portable.django.messages import Attempt, TaskState, attempt_id, exception_path
 from flowctl.portable.formats.references import MARK
-from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
-from flowctl.services.queues import stored_calls
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.networks import sockets
+lazy from flowctl.services.queues import stored_calls
+lazy from flowctl.services.values.payloads import python_value
 
 _STATUSES = {
     CallStatus.RUNNING: "RUNNING",
@@ -113,8 +114,6 @@ def _task_of(control: Control, call: Call) -> str:
 
 def _python_value(control: Control, value: Value | None) -> Any:
     if value is not None and MARK in value.body:
-        from flowctl.services.values.payloads import python_value  # slow to import
-
         return python_value(control, value.body)
     is_json = value is not None and value.content_type in (JSON, ARGUMENTS)
     return value and (json.loads(value.body) if is_json else value.body.decode(errors="replace"))

@@ -25,14 +25,12 @@ from flowctl.model.calls.messages import (
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import (
-    repeating,
-)
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
-from flowctl.services.queues import backlog, queues
-from flowctl.services.records import call_pages, tags
+lazy from flowctl.services.calls import repeating
+lazy from flowctl.services.networks import sockets
+lazy from flowctl.services.queues import backlog, queues
+lazy from flowctl.services.records import call_pages, tags
 
 
 class Choice(Struct, frozen=True, kw_only=True):

@@ -12,12 +12,14 @@ from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.nodes import Inline, InlineKind, ProcessorType
 from flowctl.model.summaries import DataRow, GateRow
 from flowctl.portable.formats import tables
-from flowctl.services import change_log
-from flowctl.services.calls import calls, json_text
-from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import network_edits
-from flowctl.services.queues import queues
+lazy from flowctl.recipe.syntax.functions import SyntaxProblem, assigned_names
+lazy from flowctl.services import change_log
+lazy from flowctl.services.calls import calls, json_text
+lazy from flowctl.services.cluster import processors
+lazy from flowctl.services.networks import network_edits
+lazy from flowctl.services.networks.recipes import module_text
+lazy from flowctl.services.queues import queues
 
 NULL = Payload(body=b"null")
 
@@ -104,9 +106,6 @@ def _object_of(socket: Socket) -> str:
 
 
 def _assigned_names(control: Control, processor: Processor) -> Sequence[str]:
-    from flowctl.recipe.syntax.functions import SyntaxProblem, assigned_names
-    from flowctl.services.networks.recipes import module_text
-
     text = module_text(control, processor.network, processor.spec.source)
     if text is None or processor.spec.source.kind is SourceKind.COMMAND:
         return ()

@@ -4,9 +4,9 @@ import json
 import re
 
 from flowctl.base import decoding
-from flowctl.base.text import texts
 from flowctl.errors import InvalidInput, NotText
 from flowctl.portable.formats import json_values
+lazy from flowctl.base.text import texts
 
 _CAUSES = (
     (

@@ -11,10 +11,10 @@ from flowctl.errors import FlowError
 from flowctl.model.cluster.access import Token
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.secret import Secret
-from flowctl.services.access import tokens
-from flowctl.services.calls import webhooks
 from flowctl.services.control import Control, current_revision
 from flowctl.services.outages import LastKnown, unless_unreachable
+lazy from flowctl.services.access import tokens
+lazy from flowctl.services.calls import webhooks
 
 RENEWAL = 2.0
 """Seconds between two calls of `renew`."""

@@ -13,12 +13,10 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import (
     Message,
 )
-from flowctl.services import waiting
-from flowctl.services.calls import (
-    repeating,
-)
 from flowctl.services.control import Control
-from flowctl.services.queues import queues, stored_calls
+lazy from flowctl.services import waiting
+lazy from flowctl.services.calls import repeating
+lazy from flowctl.services.queues import queues, stored_calls
 
 LETTER_TIMEOUT = 15.0
 """Seconds to wait for a dead letter.

@@ -7,6 +7,7 @@ from contextlib import suppress
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.addresses import name_in_prefix, queue_prefix
 from flowctl.services.control import Control
+lazy from flowctl.services import change_log
 
 
 def existing(control: Control) -> list[str]:
@@ -46,8 +47,6 @@ def of_change(control: Control, number: int) -> str:
     Raises:
         NotFound: there is no such change.
     """
-    from flowctl.services import change_log  # most commands do not need it
-
     return change_log.find(control, number).network
 
 

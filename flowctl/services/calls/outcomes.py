@@ -19,9 +19,9 @@ from flowctl.model.calls.cancellation_keys import ANYWHERE, Recipient
 from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import CallId, is_id
 from flowctl.model.states import AgentStatus, CallStatus, WorkerStatus
-from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
-from flowctl.services.queues import queues
+lazy from flowctl.services.calls import calls, queued
+lazy from flowctl.services.queues import queues
 
 CANCELLED_WITHIN = 5.0
 """Seconds after which all started calls of a cancelled run are recorded."""

@@ -12,8 +12,8 @@ from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.schedule import Overlap
 from flowctl.model.networks.stored_schedules import id_in
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import run_states
 from flowctl.services.control import Control
+lazy from flowctl.services.calls import run_states
 
 
 def _exclusive_schedules(control: Control) -> dict[QueueName, Socket]:

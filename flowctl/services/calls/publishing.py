@@ -37,7 +37,8 @@ from flowctl.services.outages import (
     needing_database,
     sending,
 )
-from flowctl.services.queues import queues
+lazy from flowctl.services.queues import queues
+lazy from flowctl.services.records import tags
 
 BATCH = 500
 """Messages per batch."""
@@ -143,7 +144,6 @@ def _publish_with_tags(
     if not (messages and (messages[0].tags or socket.spec.tags)):
         _deliver(control, socket, messages, delay, meanwhile, may_be_offered)
         return
-    from flowctl.services.records import tags  # its imports take time
 
     size = len(messages) if delay else _TAGGED_AT_ONCE  # timers are stored all or none
     for start in range(0, len(messages), size):

@@ -35,14 +35,14 @@ from flowctl.model.ids import CallId, RunId, is_id
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords, QueueRow
-from flowctl.services import waiting
-from flowctl.services.calls import calls
-from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog, hidden_messages, queues, stored_calls, trash
-from flowctl.services.records import events, tags
 from flowctl.services.waiting import ConditionState
-from flowctl.services.waits import waits
+lazy from flowctl.services import waiting
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.cluster import health
+lazy from flowctl.services.queues import backlog, hidden_messages, queues, stored_calls, trash
+lazy from flowctl.services.records import events, tags
+lazy from flowctl.services.waits import waits
 
 _SEARCHES = (1.0, 2.5)
 """Seconds to wait for the record of a call after each search of RabbitMQ.

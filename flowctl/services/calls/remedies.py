@@ -13,9 +13,10 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldQuery
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.states import CallStatus
-from flowctl.planning import socket_state
 from flowctl.planning.tagged_calls import may_run
-from flowctl.services.calls import (
+from flowctl.services.control import Control
+lazy from flowctl.planning import socket_state
+lazy from flowctl.services.calls import (
     earlier_replays,
     failed_calls,
     queued,
@@ -23,9 +24,8 @@ from flowctl.services.calls import (
     retry_checks,
     run_states,
 )
-from flowctl.services.cluster import health
-from flowctl.services.control import Control
-from flowctl.services.waits import waits
+lazy from flowctl.services.cluster import health
+lazy from flowctl.services.waits import waits
 
 _RESTORE = "restore the removed task, or the message if `flowctl queue trash` lists it"
 

@@ -32,13 +32,10 @@ from flowctl.model.ids import CallId, RunId, derived_id, new_id
 from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services.calls import (
-    publishing,
-    replaced_inputs,
-)
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import backlog, queues
+lazy from flowctl.services.calls import publishing, replaced_inputs
+lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.queues import backlog, queues
 
 _GIVE_INPUT = "give it with --input"
 _HIDDEN_LINK_WARNING = (

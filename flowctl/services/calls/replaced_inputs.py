@@ -13,8 +13,9 @@ from flowctl.model.networks.flow import Socket, Task
 from flowctl.portable.formats.unset_marks import UNSET_MARK, without_marks
 from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
 from flowctl.services.values.edited_inputs import with_marks
+lazy from flowctl.services.calls.argument_checks import check as check_arguments
+lazy from flowctl.services.networks import renamed_queues
 
 
 def prepare(control: Control, calls: Sequence[Call], edited: Payload) -> Payload:
@@ -65,10 +66,9 @@ def _check(control: Control, call: Call, edited: Payload) -> None:
     socket = _socket_of(control, call)
     if call.argument or socket.spec.join.field or not (socket.task and socket.task.result):
         return
-    from flowctl.services.calls import argument_checks  # its imports take time
 
     given = Payload(edited.body, content_type(control, call, edited))
-    argument_checks.check(control, socket, [given], is_delivery=socket.spec.webhook is not None)
+    check_arguments(control, socket, [given], is_delivery=socket.spec.webhook is not None)
 
 
 def _socket_of(control: Control, call: Call) -> Socket:

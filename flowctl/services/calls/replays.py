@@ -22,7 +22,10 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import (
+from flowctl.services.calls.repeating import Repeat
+from flowctl.services.calls.reported_failures import Advice
+from flowctl.services.control import Control
+lazy from flowctl.services.calls import (
     canvases,
     earlier_replays,
     repeating,
@@ -30,11 +33,8 @@ from flowctl.services.calls import (
     reported_failures,
     schedules,
 )
-from flowctl.services.calls.repeating import Repeat
-from flowctl.services.calls.reported_failures import Advice
-from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
-from flowctl.services.records import call_descent
+lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.records import call_descent
 
 
 def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat:

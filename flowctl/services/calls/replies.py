@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 from itertools import count, takewhile
 from weakref import WeakValueDictionary
+lazy import asyncio
 
 from msgspec.structs import replace
 
@@ -27,13 +28,14 @@ from flowctl.model.calls.timing import CallTimes
 from flowctl.model.ids import CallId
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket
-from flowctl.services import waiting
-from flowctl.services.calls import calls, canvases, publishing, queued
 from flowctl.services.calls.outcomes import MissingCall, on_record
-from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.outages import needing_database, sending
-from flowctl.services.queues import backlog
+lazy from flowctl.services import waiting
+lazy from flowctl.services.calls import calls, canvases, publishing, queued
+lazy from flowctl.services.cluster import health
+lazy from flowctl.services.networks.embedded import outcome as embedded_outcome
+lazy from flowctl.services.queues import backlog
 
 SLOW_POLL = Backoff(1.0, 5.0, factor=1.5)
 """Seconds before each poll of the record if a reply is expected."""
@@ -197,7 +199,6 @@ class PendingCall:
         Raises:
             TimedOut: there was no outcome within `timeout` seconds.
         """
-        import asyncio  # slow to import, and workers do not wait for outcomes
 
         async def look() -> Answer | None:
             return self.answer or await asyncio.to_thread(self.poll, control)
@@ -208,8 +209,6 @@ class PendingCall:
         self, look: Callable[[], Awaitable[T | None]], control: Control, timeout: float | None
     ) -> T:
         """Do the same as `wait_for` in an event loop."""
-        import asyncio
-
         loop = asyncio.get_running_loop()
         received = asyncio.Event()
 
@@ -276,10 +275,8 @@ class PendingNetwork(PendingCall):
 
     def poll(self, control: Control) -> Answer | None:
         """Return the outcome, reading the record if it is not known yet."""
-        from flowctl.services.networks import embedded  # loads the grammar of recipes
-
         if self.answer is None and isinstance(self._socket, EntrySocket):
-            self.answer = embedded.outcome(control, self._socket, self.ids)
+            self.answer = embedded_outcome(control, self._socket, self.ids)
             if self.answer is None:
                 ended, self.state = calls.progress(control, self.ids)
                 if ended is not None:

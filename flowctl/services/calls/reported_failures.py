@@ -31,9 +31,9 @@ from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.approvals import PROCESSOR as APPROVALS
-from flowctl.services import object_names
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
+lazy from flowctl.services import object_names
+lazy from flowctl.services.networks import renamed_queues
 
 
 class Advice(NamedTuple):

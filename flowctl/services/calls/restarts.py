@@ -13,11 +13,11 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
-from flowctl.services.calls import publishing
 from flowctl.services.control import Control
 from flowctl.services.outages import committing, needing_database
-from flowctl.services.records import send_warnings, tags
 from flowctl.state.calls.restarted_keys import RestartPlan
+lazy from flowctl.services.calls import publishing
+lazy from flowctl.services.records import send_warnings, tags
 
 _SUBJECT = "a send that restarts failed work"
 

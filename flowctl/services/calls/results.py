@@ -10,10 +10,11 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls
 from flowctl.services.calls.outcomes import on_record
 from flowctl.services.calls.replies import PendingCall, PendingNetwork
 from flowctl.services.control import Control
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.networks import embedded
 
 
 class RecordedCall(PendingCall):
@@ -77,7 +78,6 @@ def _pending_network(control: Control, call: Call) -> PendingNetwork | None:
     """Return the pending call of a network that a call began, if it did."""
     if "-" not in processor_of(call.socket):  # a copy has a name such as `vat-rate`
         return None
-    from flowctl.services.networks import embedded  # loads the grammar of recipes
 
     if (socket := embedded.find_entry_socket(control, call)) is None:
         return None

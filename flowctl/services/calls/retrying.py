@@ -34,7 +34,11 @@ from flowctl.model.calls.replay_plans import retry_id
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import Socket
 from flowctl.planning.canvas import at
-from flowctl.services.calls import (
+from flowctl.services.calls.letter_lookup import DeadLetters
+from flowctl.services.calls.repeating import Repeat
+from flowctl.services.control import Control
+from flowctl.services.queues.letter_origins import origin_finder
+lazy from flowctl.services.calls import (
     earlier_replays,
     letter_lookup,
     publishing,
@@ -44,13 +48,9 @@ from flowctl.services.calls import (
     retry_checks,
     schedules,
 )
-from flowctl.services.calls.letter_lookup import DeadLetters
-from flowctl.services.calls.repeating import Repeat
-from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import backlog, cancelled_runs, queues
-from flowctl.services.queues.letter_origins import origin_finder
-from flowctl.services.records import call_changes
+lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.queues import backlog, cancelled_runs, queues
+lazy from flowctl.services.records import call_changes
 
 
 def retry(

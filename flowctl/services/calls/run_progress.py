@@ -16,14 +16,14 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Track
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.run_summaries import Parts
-from flowctl.services.calls import remedies, run_states, run_summaries
 from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.calls.stalled_calls import ProcessorKeys, StallWatch
-from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import queues
 from flowctl.services.waiting import ConditionState
+lazy from flowctl.services.calls import remedies, run_states, run_summaries
+lazy from flowctl.services.cluster import health
+lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.queues import queues
 
 _MANY_CALLS = 1000
 _PAUSE_PER_CALL = 50e-6

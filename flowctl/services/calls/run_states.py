@@ -12,9 +12,9 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from flowctl.services.queues import stored_calls
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.queues import stored_calls
 
 _UNFINISHED = [status for status in CallStatus if status is not CallStatus.FINISHED]
 

@@ -6,8 +6,8 @@ from flowctl.model.calls.cancellation_keys import ANYWHERE, Recipient
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId
 from flowctl.portable.tasks.run_summaries import Parts, RunSummary
-from flowctl.services.calls import calls, run_states
 from flowctl.services.control import Control
+lazy from flowctl.services.calls import calls, run_states
 
 
 def read(control: Control, call_id: str) -> RunSummary:

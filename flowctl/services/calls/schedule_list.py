@@ -11,10 +11,10 @@ from flowctl.model.addresses import network_of, socket_of
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.model.networks.stored_schedules import StoredSchedule
 from flowctl.model.summaries import ScheduleRow
-from flowctl.planning import socket_state
 from flowctl.planning.schedule import next_due
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
+lazy from flowctl.planning import socket_state
+lazy from flowctl.services.cluster import fleet
 
 
 def declared_by(control: Control, socket: Socket) -> StoredSchedule:

@@ -39,11 +39,15 @@ from flowctl.model.summaries import ScheduleRow
 from flowctl.planning.schedule import due_text, zone_of
 from flowctl.portable.celery.names import BEAT_PROCESSOR
 from flowctl.recipe.load import run_time_schedules
-from flowctl.services import change_log
-from flowctl.services.calls import calls, keyed_schedules, schedule_list
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
+lazy from flowctl.services import change_log
+lazy from flowctl.services.calls import calls, keyed_schedules, schedule_list
+lazy from flowctl.services.calls.argument_checks import check as check_arguments
+lazy from flowctl.services.networks import sockets
+lazy from flowctl.services.networks.network_edits import carry_out as carry_out_edit
+lazy from flowctl.services.networks.network_edits import edit as edit_network
+lazy from flowctl.services.networks.network_edits import with_socket
 
 PAGE_SIZE = 100
 _ALL = ScheduleFilter()
@@ -179,11 +183,9 @@ def put(
 
 
 def _replace_keyed(control: Control, socket: Socket, old: StoredSchedule, new: Schedule) -> None:
-    from flowctl.services.calls import argument_checks  # its imports take time
-
     payload = _arguments(new)
     if new.payload != old.schedule.payload:
-        argument_checks.check(control, socket, [payload])
+        check_arguments(control, socket, [payload])
     new = replace(new, payload=keyed_schedules.payload_text(payload))
     keyed = keyed_schedules.NewSchedule(old.key, new, old.tags)
 
@@ -379,9 +381,6 @@ def take(control: Control, address: str) -> str:
 
 def _write(control: Control, socket: Socket, schedule: Schedule | None) -> None:
     """Store the schedule of a socket in its recipe; None deletes it."""
-    # Listings need this module, but not what changes networks.
-    from flowctl.services.networks import network_edits
-
     desired = replace(socket.spec, schedule=schedule)
-    change = network_edits.with_socket(socket.processor, desired, was=socket.spec)
-    network_edits.carry_out(control, network_edits.edit(control, socket.network, change))
+    change = with_socket(socket.processor, desired, was=socket.spec)
+    carry_out_edit(control, edit_network(control, socket.network, change))

@@ -7,7 +7,6 @@ from msgspec import structs
 
 from flowctl.base.clock import within
 from flowctl.errors import InvalidArguments, StateDenied, StateUnavailable
-from flowctl.model.calls import field_paths
 from flowctl.model.calls.awaited_events import socket_pair
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.messages import Payload, SendOptions
@@ -18,8 +17,9 @@ from flowctl.portable.formats.fingerprints import fingerprint
 from flowctl.portable.formats.references import MARK
 from flowctl.recipe.load import event_checks
 from flowctl.services.control import Control
-from flowctl.services.queues import stored_calls
-from flowctl.services.records import keys, send_warnings
+lazy from flowctl.model.calls import field_paths
+lazy from flowctl.services.queues import stored_calls
+lazy from flowctl.services.records import keys, send_warnings
 
 _BY_VALUE = "event:"
 """Begins a key that follows from the value of an event, as in `Event.send`."""

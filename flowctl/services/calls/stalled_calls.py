@@ -10,12 +10,12 @@ from flowctl.errors import NotFound, Refused
 from flowctl.model.addresses import processor_of
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus, ProcessorStatus
-from flowctl.planning import socket_state
 from flowctl.planning.blocked import is_freeing_room
-from flowctl.services import waiting
-from flowctl.services.calls import queued
-from flowctl.services.cluster import health
 from flowctl.services.control import Control
+lazy from flowctl.planning import socket_state
+lazy from flowctl.services import waiting
+lazy from flowctl.services.calls import queued
+lazy from flowctl.services.cluster import health
 
 ProcessorKeys = Collection[tuple[str, str]]
 """Networks and names of processors."""

@@ -6,6 +6,7 @@ nothing.
 
 from collections.abc import Callable
 from contextlib import suppress
+lazy import asyncio
 
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.addresses import address_of
@@ -13,11 +14,11 @@ from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket
-from flowctl.services.calls import calls
 from flowctl.services.calls.replies import PendingCall
 from flowctl.services.calls.results import RecordedCall
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.networks import sockets
 
 
 def is_stream(socket: Socket) -> bool:
@@ -75,8 +76,6 @@ class StreamReader:
 
     async def next_page_async(self, timeout: float | None = None) -> list[Value]:
         """Do the same as `next_page` in an event loop."""
-        import asyncio
-
         if self._is_due and (page := await asyncio.to_thread(self.look)) is not None:
             return page
         return await self.pending.wait_for_async(

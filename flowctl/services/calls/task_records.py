@@ -10,6 +10,7 @@ from flowctl.model.calls.values import JSON, Value
 from flowctl.portable.celery.entries import DELETED, Entry, TaskRecord, to_text
 from flowctl.portable.formats.references import KEY
 from flowctl.services.control import Control
+lazy from flowctl.services.values.payloads import self_contained
 
 
 def read(
@@ -35,8 +36,6 @@ def write(control: Control, network: str, entry: Entry) -> None:
 
 
 def _with_data(control: Control, record: TaskRecord) -> TaskRecord:
-    from flowctl.services.values.payloads import self_contained  # slow to import
-
     value = self_contained(control, Value(record.result.encode()))
     kind = value.content_type
     return record._replace(result_type=kind, result=to_text(value.body, kind))

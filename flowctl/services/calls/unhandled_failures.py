@@ -12,14 +12,14 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import REMOVED
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.cuts import Bounded, bounded
-from flowctl.services.calls import (
+from flowctl.services.control import Control
+lazy from flowctl.services.calls import (
     earlier_replays,
     failed_calls,
     handled_failures,
     reported_failures,
     retry_checks,
 )
-from flowctl.services.control import Control
 
 _MOST = 1000
 """The newest failures without a dead letter that are examined."""

@@ -12,7 +12,6 @@ import msgspec
 
 from flowctl.errors import InvalidInput, Misconfigured, NotFound, Refused, TooLarge
 from flowctl.model.addresses import address_of
-from flowctl.model.calls import field_paths, webhook_signatures
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.calls.values import BYTES
@@ -23,8 +22,10 @@ from flowctl.model.networks.secret import Secret
 from flowctl.model.networks.webhooks import REFUSED, Scheme, Webhook
 from flowctl.portable.formats.references import ids_in, references_in
 from flowctl.services.access.secret_keys import PrivateKeys
-from flowctl.services.calls import calls, http_bodies, json_text
 from flowctl.services.control import Control
+lazy from flowctl.model.calls import field_paths, webhook_signatures
+lazy from flowctl.recipe.load import event_checks
+lazy from flowctl.services.calls import argument_checks, calls, http_bodies, json_text
 
 _log = logging.getLogger(__name__)
 _DELIVERY_IDS = {
@@ -58,8 +59,6 @@ class Delivery(NamedTuple):
         Further fields are ignored.
         """
         if socket.task and socket.task.result:
-            from flowctl.services.calls import argument_checks  # its imports take time
-
             argument_checks.check(control, socket, [self.payload], is_delivery=True)
 
 
@@ -162,7 +161,6 @@ def _as_event(socket: Socket, payload: Payload) -> Payload:
     """Return the body for an event without the fields that its type lacks; others unchanged."""
     if not socket.spec.named_by or payload.content_type == BYTES:
         return payload
-    from flowctl.recipe.load import event_checks  # its imports take time
 
     return Payload(body=event_checks.declared_only(socket.spec, payload.body))
 

@@ -11,13 +11,14 @@ from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.states import GONE
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
 from flowctl.services.control import Control
-from flowctl.services.queues import queues
 from flowctl.state.backends.connections import (
     LEAST_SPARE,
     POOLED_PER_AGENT,
     TOO_MANY_REMEDY,
     of_daemons,
 )
+lazy from flowctl.broker.rabbit.management.management import RabbitAccounts
+lazy from flowctl.services.queues import queues
 
 AT_BROKER = 3
 """Connections of a process to RabbitMQ: for publishing, consuming and administration."""
@@ -78,8 +79,6 @@ def at_broker(control: Control, management: str) -> Iterator[Finding]:
     Raises:
         Unavailable: the management API does not answer, or refuses this user.
     """
-    from flowctl.broker.rabbit.management.management import RabbitAccounts
-
     limits = RabbitAccounts(control.settings.broker, management, _TIMEOUT).limits()
     fleet = control.store.fleet.snapshot()
     has_several_nodes = len(nodes_of(control.settings.broker)) > 1

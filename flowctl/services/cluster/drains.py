@@ -12,14 +12,14 @@ from flowctl.base.text.formatting import first_of, plural
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.states import Desired, WorkerStatus
-from flowctl.planning import findings
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.planning.moving.evacuation import STAYS, is_evacuated
 from flowctl.planning.moving.layout import Layout, owner_of
 from flowctl.planning.moving.movable import has_state_on_host, networks_with_files
-from flowctl.services.cluster import fleet, running_calls
 from flowctl.services.control import Control
 from flowctl.services.waiting import GRACE, ConditionState
+lazy from flowctl.planning import findings
+lazy from flowctl.services.cluster import fleet, running_calls
 
 _CLOCK_ERROR = timedelta(seconds=5)
 """By so much the time of an event may be earlier than that of the request that caused it."""

@@ -9,9 +9,9 @@ from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Lease
 from flowctl.model.networks.flow import NetworkSpec, Processor
 from flowctl.model.networks.naming import nearest
-from flowctl.planning import extension_findings
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
+lazy from flowctl.planning import extension_findings
+lazy from flowctl.services.cluster import fleet
 
 
 def check_names(

@@ -12,12 +12,12 @@ from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Schedule
 from flowctl.model.cluster.hosts import Host
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import GONE, Desired
-from flowctl.planning import liveness
-from flowctl.services import change_log
-from flowctl.services.cluster import ended_agents
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
 from flowctl.services.waiting import ConditionState
+lazy from flowctl.planning import liveness
+lazy from flowctl.services import change_log
+lazy from flowctl.services.cluster import ended_agents
 
 
 def nodes(control: Control) -> list[Node]:

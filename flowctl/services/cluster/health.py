@@ -26,13 +26,13 @@ from flowctl.model.cluster.fleet import Agent, Deployment, Worker
 from flowctl.model.networks.embedding import with_totals
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import HALTED, DeploymentStatus, Desired, ProcessorStatus, WorkerStatus
-from flowctl.planning import blocked, findings, socket_state
 from flowctl.planning.desired_concurrency import is_eligible
 from flowctl.planning.health import health as judge
 from flowctl.planning.health import progress
-from flowctl.services import waiting
-from flowctl.services.cluster import fleet, processors, running_calls
 from flowctl.services.control import Control
+lazy from flowctl.planning import blocked, findings, socket_state
+lazy from flowctl.services import waiting
+lazy from flowctl.services.cluster import fleet, processors, running_calls
 
 _SHOWN = 5
 """The maximum number of names in a sentence."""

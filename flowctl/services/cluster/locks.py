@@ -8,9 +8,9 @@ from flowctl.errors import InvalidInput
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import Network, Processor
 from flowctl.model.networks.locks import Lock
-from flowctl.services import change_log
-from flowctl.services.cluster import processors
 from flowctl.services.control import Control, current_user
+lazy from flowctl.services import change_log
+lazy from flowctl.services.cluster import processors
 
 KINDS = ("network", "processor")
 """The kinds of objects that can be locked."""

@@ -2,8 +2,8 @@
 
 from flowctl.errors import BrokerUnavailable, Denied, StateUnavailable
 from flowctl.model.cluster.findings import Finding, Severity
-from flowctl.planning import findings
 from flowctl.services.control import Control
+lazy from flowctl.planning import findings
 
 _FREE_RESOURCES = "free memory or disk space on the broker's host"
 

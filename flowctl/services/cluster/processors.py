@@ -15,10 +15,10 @@ from flowctl.model.networks.embedding import copies_of
 from flowctl.model.networks.flow import NetworkSpec, Processor, ProcessorSpec
 from flowctl.model.states import Desired, may_request
 from flowctl.recipe.changes.diff import Changes, diff
-from flowctl.services import change_log, task_lookup
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
 from flowctl.services.sources.latest_commits import restart_with_latest
+lazy from flowctl.services import change_log, task_lookup
 
 MAX_CONCURRENCY = 100_000
 """The highest concurrency that is accepted; more is a typing error."""

@@ -8,8 +8,8 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import ALIVE, CallStatus, WorkerStatus
-from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
+lazy from flowctl.services.cluster import fleet, processors
 
 ENDING = frozenset({"stop", "restart"})
 """The operations that end workers."""

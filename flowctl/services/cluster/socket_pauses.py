@@ -8,9 +8,9 @@ from flowctl.model.cluster.journal import Difference, Entry
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import Desired
 from flowctl.portable.celery.names import OTHER_TASKS
-from flowctl.services import change_log, waiting
-from flowctl.services.cluster import health
 from flowctl.services.control import Control
+lazy from flowctl.services import change_log, waiting
+lazy from flowctl.services.cluster import health
 
 KIND = "pause"
 """The kind of the differences in the change log."""

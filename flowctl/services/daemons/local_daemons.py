@@ -26,10 +26,10 @@ from flowctl.base.system import platforms, procfs
 from flowctl.base.system.files import write_atomically
 from flowctl.errors import Conflict, Refused, TimedOut
 from flowctl.model.states import ALIVE, Desired
-from flowctl.services import waiting
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.daemons.host_limits import usable_cores
+lazy from flowctl.services import waiting
+lazy from flowctl.services.cluster import fleet
 
 MIN_SLOTS = 32
 GRACE = 45.0

@@ -11,8 +11,8 @@ from urllib.parse import unquote
 from flowctl.base.clock import Clock
 from flowctl.base.config.paths import Paths
 from flowctl.base.daemons.workers import CUT_SIGNAL, agent_lock, is_locked, running_workers
-from flowctl.services.daemons import local_daemons
 from flowctl.services.daemons.local_daemons import Member
+lazy from flowctl.services.daemons import local_daemons
 
 
 def find(paths: Paths) -> dict[Member, Path]:

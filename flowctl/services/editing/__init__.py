@@ -1,5 +1,1 @@
 """Interactive changes of networks: editors, drafts, copies and the library."""
-
-from flowctl.base.lazy_modules import load_on_first_use
-
-load_on_first_use(__name__)

@@ -13,11 +13,12 @@ from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.naming import links_networks, plug_name
 from flowctl.recipe.changes.copies import inner_plugs
 from flowctl.recipe.load.new_names import with_name, with_own_steps
-from flowctl.services import object_names
-from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import environment_plans, network_edits, recipes
 from flowctl.services.object_names import split
+lazy from flowctl.services import object_names
+lazy from flowctl.services.access import secret_values
+lazy from flowctl.services.cluster import processors
+lazy from flowctl.services.networks import environment_plans, network_edits, recipes
 
 
 class Copied(Struct, frozen=True, kw_only=True):
@@ -118,8 +119,6 @@ def _copy_report(
 ) -> Copied:
     missing: list[str] = []
     if secrets := {secret for spec in copies for secret in spec.all_secrets()}:
-        from flowctl.services.access import secret_values  # loads `cryptography`
-
         known = secret_values.missing_secrets(control, network)
         missing = [secret for secret in known if split_address(secret)[1] in secrets]
     return Copied(

@@ -20,10 +20,10 @@ from flowctl.recipe.load.tasks import text_of
 from flowctl.recipe.syntax.scalars import is_identifier
 from flowctl.services.control import Control
 from flowctl.services.editing.draft_store import DraftStore
-from flowctl.services.networks import applying, network_edits, recipe_reading, recipes
 from flowctl.services.networks.network_edits import Edit
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.networks.recipes import Plan
+lazy from flowctl.services.networks import applying, network_edits, recipe_reading, recipes
 
 
 def edit(draft: Draft, description: str, change: Edit) -> Draft:

@@ -13,10 +13,12 @@ from msgspec import structs
 from flowctl.errors import Conflict, InvalidInput, Problem, RecipeError, Refused
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import save_rejected
-from flowctl.services.networks import (
+from flowctl.services.networks.recipes import Plan
+lazy from flowctl.recipe.load.dump import dump
+lazy from flowctl.services.cluster import fleet, processors
+lazy from flowctl.services.networks import (
     applying,
     network_edits,
     plugs,
@@ -24,7 +26,6 @@ from flowctl.services.networks import (
     recipes,
     sockets,
 )
-from flowctl.services.networks.recipes import Plan
 
 _MARK = "#: "
 """The prefix of lines with instructions and problems, which are not part of the text."""
@@ -81,7 +82,6 @@ def draft(control: Control, kind: str, address: str) -> TextDraft:
         InvalidInput: objects of this kind cannot be edited.
     """
     network, processor = network_and_processor_of(control, kind, address)
-    from flowctl.recipe.load.dump import dump
 
     live = _live(control, network, processor)
     if processor and not _is_valid(live):

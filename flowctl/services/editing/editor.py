@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from flowctl.base.system.programs import DEFAULT_EDITOR, split_command
-from flowctl.base.text import texts
 from flowctl.errors import InvalidInput, Refused
+lazy from flowctl.base.text import texts
 
 
 def editor_command(environ: Mapping[str, str] | None = None) -> str:

@@ -27,12 +27,15 @@ from flowctl.model.networks.flow import NetworkSpec, PlugSpec, Processor, Proces
 from flowctl.model.networks.library import LibraryEntry, Origin, Outdated, origin
 from flowctl.model.networks.limits import Scale
 from flowctl.model.networks.naming import nearest, plug_name
-from flowctl.services import change_log
-from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import network_edits, recipe_reading
 from flowctl.services.networks.network_edits import Edit
 from flowctl.services.networks.recipes import Plan
+lazy from flowctl.recipe.load import canvases
+lazy from flowctl.recipe.load.nodes import is_without_code, no_source
+lazy from flowctl.recipe.syntax import expression
+lazy from flowctl.services import change_log
+lazy from flowctl.services.cluster import processors
+lazy from flowctl.services.networks import network_edits, recipe_reading
 
 _FOLDER = Path(recipe_package.__file__).parent / "library"
 _SELECTION = re.compile(r"\b(plugs|routes)\[")
@@ -309,10 +312,6 @@ def _names(originals: Sequence[str], taken: set[str], new_name: str) -> dict[str
 
 
 def _rename(spec: ProcessorSpec, names: Mapping[str, str]) -> ProcessorSpec:
-    from flowctl.recipe.load import canvases
-    from flowctl.recipe.load.nodes import is_without_code, no_source
-    from flowctl.recipe.syntax import expression
-
     name = names[spec.name]
     source = no_source(name) if is_without_code(spec) else spec.source
     canvas = spec.canvas

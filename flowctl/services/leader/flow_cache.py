@@ -12,9 +12,9 @@ from flowctl.broker.base import QueueSpec
 from flowctl.model.addresses import QueueName, dead_queue, processor_of
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.naming import with_queue
-from flowctl.planning import socket_state
 from flowctl.services.control import Control
 from flowctl.services.queues.queues import specs_of
+lazy from flowctl.planning import socket_state
 
 REVISION_MAX_AGE = 1.5
 """Seconds for which threads reuse a revision that another thread has read."""

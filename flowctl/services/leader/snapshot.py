@@ -10,13 +10,13 @@ from flowctl.errors import BrokerUnavailable
 from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.placement import Fleet
-from flowctl.planning import findings
-from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
 from flowctl.services.leader.fleet_cache import CachedFleet, FleetCache
 from flowctl.services.leader.flow_cache import REVISION_MAX_AGE, CachedFlows, FlowCache
 from flowctl.services.leader.quiet_queues import QuietQueues
-from flowctl.services.queues import backlog
+lazy from flowctl.planning import findings
+lazy from flowctl.services.cluster import obstacles
+lazy from flowctl.services.queues import backlog
 
 
 class Snapshot(Struct, frozen=True):

@@ -44,18 +44,18 @@ from flowctl.model.networks.flow import (
     Track,
 )
 from flowctl.model.networks.naming import nearest
-from flowctl.planning import comparison_totals
-from flowctl.recipe.changes import changed_functions
 from flowctl.recipe.changes.changed_functions import socket_of
 from flowctl.recipe.changes.renames import moves
-from flowctl.services import task_lookup
 from flowctl.services.control import Control
-from flowctl.services.local import local, private_instances, recorded_samples, run_recipe
 from flowctl.services.local.trials import TIME_LIMIT
-from flowctl.services.networks import embedded_recipes
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.sources.project_code import stored_blobs
+lazy from flowctl.planning import comparison_totals
+lazy from flowctl.recipe.changes import changed_functions
+lazy from flowctl.services import task_lookup
+lazy from flowctl.services.local import local, private_instances, recorded_samples, run_recipe
+lazy from flowctl.services.networks import embedded_recipes
 
 _NO_CODE = Source(kind=SourceKind.CODE, module="unused")
 

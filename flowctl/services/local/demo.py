@@ -20,14 +20,14 @@ from flowctl.model.addresses import dead_queue, socket_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Payload
 from flowctl.model.states import CallStatus, ProcessorStatus
-from flowctl.services import waiting
-from flowctl.services.calls import calls
-from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
-from flowctl.services.local import dev, private_instances, run_recipe
 from flowctl.services.local.fresh_recipes import RecipeReader
-from flowctl.services.networks import sockets
-from flowctl.services.queues import queues
+lazy from flowctl.services import waiting
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.cluster import health
+lazy from flowctl.services.local import dev, private_instances, run_recipe
+lazy from flowctl.services.networks import sockets
+lazy from flowctl.services.queues import queues
 
 NETWORK = "shop"
 SLOTS = 16

@@ -21,20 +21,20 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.snapshots import MAX_FILES
 from flowctl.model.states import CallStatus
-from flowctl.services.access import contexts
-from flowctl.services.calls import calls
-from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
-from flowctl.services.daemons import local_daemons
-from flowctl.services.local import private_instances, run_recipe
 from flowctl.services.local.dev_webhooks import WebhookServer
 from flowctl.services.local.fresh_recipes import RecipeReader, explain
 from flowctl.services.local.fresh_recipes import Refinement as Refinement
-from flowctl.services.logs import logs
-from flowctl.services.networks import applying, embedded_recipes, recipes
 from flowctl.services.networks.python_flows import project_around
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.sources.project_files import file_statuses
+lazy from flowctl.services.access import contexts, secret_values
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.cluster import health
+lazy from flowctl.services.daemons import local_daemons
+lazy from flowctl.services.local import private_instances, run_recipe
+lazy from flowctl.services.logs import logs
+lazy from flowctl.services.networks import applying, embedded_recipes, recipes
 
 _PAUSE, _LONGEST_PAUSE = 0.1, 0.5
 """Seconds between two looks at the files; large projects get the longer one."""
@@ -301,15 +301,12 @@ class Watcher:
 
     def _renew_secrets(self, spec: NetworkSpec) -> None:
         if any(processor.secrets() for processor in spec.processors):
-            from flowctl.services.access import secret_values  # loads `cryptography`
-
             for warning in secret_values.renew(self._control, spec, os.environ):
                 self._report(Status(f"warning: {warning}"))
 
     def _secret_warnings(self, spec: NetworkSpec) -> list[str]:
         if not any(processor.secrets() for processor in spec.processors):
             return []
-        from flowctl.services.access import secret_values
 
         return secret_values.shared_variable_warnings(self._control, spec)
 

@@ -12,7 +12,7 @@ from flowctl.base.daemons.hardening import end_with_parent
 from flowctl.base.system.polling import poll
 from flowctl.errors import Misconfigured
 from flowctl.services.control import Control
-from flowctl.services.networks import webhook_addresses
+lazy from flowctl.services.networks import webhook_addresses
 
 _START_TIMEOUT = 60.0
 _SERVING = re.compile(r"^serving (http://\S+:(\d+))$", re.MULTILINE)

@@ -17,8 +17,8 @@ from flowctl.base import decoding
 from flowctl.base.system.processes import kill_tree
 from flowctl.errors import FlowError, InvalidInput, RecipeError
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.services.networks import python_flows
 from flowctl.services.networks.recipe_reading import Recipe
+lazy from flowctl.services.networks import python_flows
 
 _PAUSE = 0.5
 """Seconds between two looks at whether a slow import is still needed."""

@@ -40,14 +40,14 @@ from flowctl.model.local_run import (
 )
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.planning.schedule import due_text
-from flowctl.services.calls import repeating
 from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
-from flowctl.services.local import run_recipe
 from flowctl.services.local.prompt_marker import RunningTime
 from flowctl.services.local.run_recipe import RunResults
-from flowctl.services.networks import recipe_reading, sockets
-from flowctl.services.queues import backlog
+lazy from flowctl.services.calls import repeating
+lazy from flowctl.services.local import run_recipe
+lazy from flowctl.services.networks import recipe_reading, sockets
+lazy from flowctl.services.queues import backlog
 
 _STDERR = 2
 _POLL = 0.1

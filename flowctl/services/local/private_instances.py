@@ -18,8 +18,8 @@ from flowctl.base.system import file_locks, users
 from flowctl.base.system.processes import kill_tree
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.control import Control, open_control
-from flowctl.services.daemons import local_daemons
 from flowctl.services.daemons.host_limits import usable_cores
+lazy from flowctl.services.daemons import local_daemons
 
 _SHARED_CLUSTER_VARIABLES = frozenset(
     f"FLOWCTL_{name}"

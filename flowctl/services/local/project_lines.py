@@ -9,9 +9,9 @@ from msgspec import structs
 
 from flowctl.model.networks.flow import Socket, Source
 from flowctl.recipe.load.tasks import module_files
-from flowctl.services.calls import failing_lines
-from flowctl.services.networks import recipe_reading
 from flowctl.services.networks.recipe_files import FileChange
+lazy from flowctl.services.calls import failing_lines
+lazy from flowctl.services.networks import recipe_reading
 
 
 class ProjectLine(NamedTuple):

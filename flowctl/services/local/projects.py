@@ -13,14 +13,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from flowctl.base.distributions import CLIENT, CLUSTER
-from flowctl.base.text import texts
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import InvalidInput, NotText
 from flowctl.model.networks.snapshots import MAX_FILES
-from flowctl.services.daemons import distribution
 from flowctl.services.networks.python_flows import project_around
 from flowctl.services.networks.recipe_reading import source_text
 from flowctl.services.sources.project_files import file_statuses
+lazy from flowctl.base.text import texts
+lazy from flowctl.services.daemons import distribution
 
 _APP = re.compile(r"^(\w+)\s*(?::[^=\n]+)?=\s*(?:flowctl\.)?App\(", re.MULTILINE)
 _IMPORT = re.compile(r"^(?:from|import) flowctl\b", re.MULTILINE)

@@ -22,11 +22,11 @@ from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from flowctl.portable.formats.references import full_size, ids_in
-from flowctl.services.calls import schedules
 from flowctl.services.control import Control
-from flowctl.services.records import call_pages
-from flowctl.services.values import transfers
 from flowctl.services.values.stores import current_store
+lazy from flowctl.services.calls import schedules
+lazy from flowctl.services.records import call_pages
+lazy from flowctl.services.values import transfers
 
 _PAGE = 50
 _MOST_STREAMED = 10_000

@@ -9,7 +9,6 @@ from pathlib import Path
 
 from msgspec import Struct, structs
 
-from flowctl.base.text import texts
 from flowctl.errors import InvalidInput, TimedOut
 from flowctl.model.addresses import address_of, socket_name, socket_of
 from flowctl.model.calls.call_queries import CallFilter, RunCount
@@ -25,14 +24,16 @@ from flowctl.model.networks.naming import links_networks
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus, ProcessorStatus
 from flowctl.recipe.load import canvases
-from flowctl.services import task_lookup, waiting
-from flowctl.services.calls import calls
-from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.local import started_runs
-from flowctl.services.networks import recipe_reading, recipes, sockets
-from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.services.sources.planned_code import Origin
+lazy from flowctl.base.text import texts
+lazy from flowctl.services import task_lookup, waiting
+lazy from flowctl.services.access import secret_values
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.cluster import health
+lazy from flowctl.services.local import started_runs
+lazy from flowctl.services.networks import recipe_reading, recipes, sockets
+lazy from flowctl.services.queues import backlog, queues, stored_calls
 
 NULL = Payload(body=b"null")
 _LISTED = 20
@@ -176,8 +177,6 @@ def prepare(control: Control, recipe: recipe_reading.Recipe) -> recipe_reading.R
     spec = structs.replace(recipe.spec, plugs=inner_plugs(recipe.spec))
     recipe = structs.replace(recipe, spec=spec)
     if any(processor.secrets() for processor in recipe.spec.processors):
-        from flowctl.services.access import secret_values  # loads `cryptography`
-
         # A secret belongs to a network, and must be there before the first executor starts.
         empty_network = recipe_reading.Recipe(
             spec=NetworkSpec(name=recipe.spec.name), source=recipe.source

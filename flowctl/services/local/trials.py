@@ -24,7 +24,12 @@ from flowctl.model.local_run import RecordedContext, SocketInputs, Trial
 from flowctl.model.networks.flow import NetworkSpec, Track
 from flowctl.model.networks.snapshots import Blobs
 from flowctl.model.summaries import CallRecords
-from flowctl.services.calls import (
+from flowctl.services.control import Control
+from flowctl.services.local.local import Capture
+from flowctl.services.networks.recipe_reading import Recipe
+from flowctl.services.networks.typed_inputs import with_arguments
+from flowctl.services.values.payloads import self_contained
+lazy from flowctl.services.calls import (
     calls,
     queued,
     repeating,
@@ -32,14 +37,9 @@ from flowctl.services.calls import (
     run_inputs,
     schedules,
 )
-from flowctl.services.control import Control
-from flowctl.services.local import local, private_instances, started_runs
-from flowctl.services.local.local import Capture
-from flowctl.services.networks.recipe_reading import Recipe
-from flowctl.services.networks.typed_inputs import with_arguments
-from flowctl.services.queues import queues
-from flowctl.services.records import call_tags, events
-from flowctl.services.values.payloads import self_contained
+lazy from flowctl.services.local import local, private_instances, started_runs
+lazy from flowctl.services.queues import queues
+lazy from flowctl.services.records import call_tags, events
 
 TIME_LIMIT = 60.0
 """Seconds that a trial run may take."""

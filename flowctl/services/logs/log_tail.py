@@ -14,8 +14,8 @@ from typing import IO
 from msgspec import Struct
 
 from flowctl.services.control import Control
-from flowctl.services.logs import logs
 from flowctl.services.logs.logs import Filter, Line
+lazy from flowctl.services.logs import logs
 
 MOST_LINES = 4_000
 """The maximum number of lines in a batch."""

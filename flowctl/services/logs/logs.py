@@ -32,8 +32,8 @@ from flowctl.model.cuts import ALL, Bounded, Cut, at_limit
 from flowctl.model.ids import suggest_id
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.short_names import shortest_names
-from flowctl.services import object_names
 from flowctl.services.control import Control
+lazy from flowctl.services import object_names
 
 MOST_BYTES = 4_000_000
 """The number of bytes that are read first from the end of each file."""

@@ -20,9 +20,9 @@ from flowctl.model.cuts import Cut
 from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest, respond
-from flowctl.services.logs import logs
 from flowctl.services.logs.log_tail import Piece, Tail
 from flowctl.services.logs.logs import Filter, Line, in_order
+lazy from flowctl.services.logs import logs
 
 LIFETIME = 30.0
 """Seconds after which a request expires."""

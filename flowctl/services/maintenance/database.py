@@ -6,6 +6,7 @@ from typing import Any
 
 from flowctl.errors import StateDenied
 from flowctl.services.control import Control
+lazy from flowctl.services.values import collection, transfers
 
 CLIENTS_FIRST = (
     "applications need a client of 0.8.0 or later after the migration; see docs/guides/upgrading.md"
@@ -83,8 +84,6 @@ def dump(control: Control) -> dict[str, Any]:
 
 def write_dump(control: Control, write: Callable[[bytes], object]) -> int:
     """Write a dump that `load_dump` reads, and return the number of its rows."""
-    from flowctl.services.values import transfers  # senders import this module
-
     control.store.check_schema()
     return control.store.dumps.dump(write, partial(transfers.chunks_for_dump, control))
 
@@ -102,8 +101,6 @@ def load_dump(control: Control, lines: Iterator[str], name: str) -> dict[str, in
 
 def drop(control: Control) -> None:
     """Delete all state; queues at the broker are kept."""
-    from flowctl.services.values import collection  # senders import this module
-
     control.may_write()
     values = collection.contents_outside(control)
     control.store.drop()

@@ -1,5 +1,1 @@
 """Reading and changing networks: plan, apply, rename, restore and undo."""
-
-from flowctl.base.lazy_modules import load_on_first_use
-
-load_on_first_use(__name__)

@@ -31,12 +31,12 @@ from flowctl.model.networks.naming import leaves_network, plug_queue
 from flowctl.model.networks.words import words_for
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import AffectedWork
-from flowctl.planning import socket_state
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import moves, renames
 from flowctl.services.control import Control
-from flowctl.services.networks import affected_schedules
-from flowctl.services.queues import backlog, needed_steps, outdated_queues
+lazy from flowctl.planning import socket_state
+lazy from flowctl.services.networks import affected_schedules
+lazy from flowctl.services.queues import backlog, needed_steps, outdated_queues
 
 
 def count_left_behind(

@@ -12,6 +12,7 @@ from flowctl.model.networks.stored_schedules import ALL_KEYS, ScheduleFilter
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
+lazy from flowctl.services.networks import waiting_values
 
 _PAGE = 1_000
 _REASON = 200
@@ -73,8 +74,6 @@ def _misfits(
     control: Control, queue: QueueName, parameters: Sequence[Argument]
 ) -> Iterator[tuple[str, str]]:
     """Yield the key of each schedule whose arguments do not fit, with the reason."""
-    from flowctl.services.networks import waiting_values  # its imports take time
-
     after = ""
     while page := control.store.schedules.payloads(queue, after, _PAGE):
         for key, payload in page:

@@ -19,31 +19,34 @@ from flowctl.model.addresses import has_network, network_in
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import plug_queue
-from flowctl.planning import findings, rollout_reports
 from flowctl.recipe.changes.change_text import summary
 from flowctl.recipe.changes.diff import with_edited
-from flowctl.services import change_log
-from flowctl.services.cluster import connections, health
 from flowctl.services.control import Control
-from flowctl.services.networks import (
+from flowctl.services.networks.recipe_reading import Recipe
+from flowctl.services.networks.recipes import Plan
+from flowctl.services.sources.env_files import SHELL
+from flowctl.services.sources.planned_code import Origin
+lazy from flowctl.planning import findings, rollout_reports
+lazy from flowctl.services import change_log
+lazy from flowctl.services.access import secret_values
+lazy from flowctl.services.cluster import connections, health
+lazy from flowctl.services.networks import (
     canaries,
     comments,
     edited_files,
+    embedded_recipes,
     environment_plans,
     outdated_copies,
     recipe_reading,
     recipes,
     release_order,
     renamed_queues,
+    renaming,
     rollouts,
     saved_plans,
     stable_versions,
     webhook_addresses,
 )
-from flowctl.services.networks.recipe_reading import Recipe
-from flowctl.services.networks.recipes import Plan
-from flowctl.services.sources.env_files import SHELL
-from flowctl.services.sources.planned_code import Origin
 
 _ATTEMPTS = 5
 
@@ -75,8 +78,6 @@ def plan(control: Control, read_recipes: Sequence[Recipe]) -> list[Plan]:
     read_recipes = [recipes.as_copy(control, recipe) for recipe in read_recipes]
     environment_plans.check_needed(control, read_recipes)
     if any(processor.network for recipe in read_recipes for processor in recipe.spec.processors):
-        from flowctl.services.networks import embedded_recipes
-
         embedded_recipes.check(control, read_recipes)
     return _review(
         control, [recipes.plan(control, recipe, origin=Origin.RECIPE) for recipe in read_recipes]
@@ -240,8 +241,6 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Applied:
 
 
 def _apply_with_new_names(control: Control, planned: Plan) -> None:
-    from flowctl.services.networks import renaming  # only drafts rename processors
-
     changes = planned.changes
     spec = planned.recipe.spec
     recipes.check(control, planned)
@@ -289,8 +288,6 @@ def _notes(control: Control, planned: Plan) -> Iterator[str]:
     yield from _waiting_notes(planned)
     yield from environment_plans.notes(control, planned.recipe, planned.changes)
     if any(spec.network or spec.all_secrets() for spec in planned.recipe.spec.processors):
-        from flowctl.services.access import secret_values  # loads `cryptography`
-
         for secret in secret_values.missing_secrets(control, planned.changes.network):
             yield f"secret {secret} has no value: flowctl secret set {secret}"
     yield from canaries.notes(control, planned)

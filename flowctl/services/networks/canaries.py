@@ -17,14 +17,14 @@ from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.limits import DECIDE_WITHIN, Canary
 from flowctl.model.states import ProcessorStatus
 from flowctl.planning.rollout_reports import sentence
-from flowctl.recipe.changes import canary_changes
 from flowctl.recipe.changes.diff import Changes, diff
-from flowctl.services import waiting
-from flowctl.services.cluster import fleet
 from flowctl.services.cluster.health import first_line
 from flowctl.services.control import Control
-from flowctl.services.networks import edited_files
 from flowctl.services.networks.recipes import Plan
+lazy from flowctl.recipe.changes import canary_changes
+lazy from flowctl.services import waiting
+lazy from flowctl.services.cluster import fleet
+lazy from flowctl.services.networks import edited_files
 
 START_SECONDS = 10.0
 """How long `apply` waits for a canary to get its first runs."""

@@ -11,11 +11,11 @@ from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.limits import DECIDE_WITHIN
 from flowctl.portable.tasks.durations import LONGEST_DELAY
 from flowctl.recipe.changes.diff import Changes
-from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.units import parse_share
 from flowctl.services.control import Control
-from flowctl.services.networks import canaries, known_files, versions
 from flowctl.services.networks.recipes import Plan
+lazy from flowctl.recipe.syntax import scalars
+lazy from flowctl.services.networks import canaries, known_files, versions
 
 
 def with_canaries(

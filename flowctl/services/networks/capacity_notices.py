@@ -19,6 +19,7 @@ from flowctl.planning.moving.layout import Layout, owner_of
 from flowctl.planning.placement import Key
 from flowctl.services.control import Control
 from flowctl.services.networks.recipes import Plan
+lazy from flowctl.services.networks import embedded_recipes
 
 
 def review(control: Control, plans: Sequence[Plan]) -> list[Plan]:
@@ -58,8 +59,6 @@ def _with_used_networks(control: Control, planned: Plan, together: Sequence[Plan
     recipe = planned.recipe
     if not any(processor.network for processor in recipe.spec.processors):
         return recipe.spec
-
-    from flowctl.services.networks import embedded_recipes
 
     return embedded_recipes.with_used(control, recipe, [plan.recipe for plan in together])
 

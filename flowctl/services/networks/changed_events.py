@@ -12,7 +12,7 @@ from flowctl.model.networks.flow import SocketSpec
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load import event_checks
 from flowctl.services.control import Control
-from flowctl.services.queues import stored_calls
+lazy from flowctl.services.queues import stored_calls
 
 _MOST_CHECKED = 5_000
 """Kept events of a socket."""

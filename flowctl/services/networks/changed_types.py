@@ -27,9 +27,9 @@ from flowctl.portable.formats.failure_values import FAILURE_MARK
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
-from flowctl.services.networks import affected_schedules, waiting_values
 from flowctl.services.networks.waiting_values import Indexes
-from flowctl.services.queues import backlog, needed_steps, stored_calls
+lazy from flowctl.services.networks import affected_schedules, waiting_values
+lazy from flowctl.services.queues import backlog, needed_steps, stored_calls
 
 MOST_RUNS = 5_000
 """The compositions, and the calls at approvals, that a plan reads."""

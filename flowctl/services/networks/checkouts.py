@@ -22,6 +22,7 @@ from flowctl.model.networks.flow import NetworkSpec, SourceKind
 from flowctl.recipe.load.layer_names import split_layer_names
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.sources.git_code import git_environment
+lazy from flowctl.services.sources.project_files import file_statuses, is_saved_plan
 
 _ANCESTORS = 100
 _TIMEOUT = 30.0
@@ -97,15 +98,11 @@ def _read(root: Path, paths: Sequence[Path], spec: NetworkSpec) -> Checkout | No
 
 def _uploads_others(spec: NetworkSpec, tracked: set[str]) -> bool:
     """Return whether the projects of a network upload a file that git does not track."""
-    from flowctl.services.sources.project_files import is_saved_plan  # loads `pathspec`
-
     others = (path for path in _uploaded_files(spec) if path not in tracked)
     return not all(os.path.isfile(path) and is_saved_plan(path) for path in others)  # noqa: PTH113
 
 
 def _uploaded_files(spec: NetworkSpec) -> Iterator[str]:
-    from flowctl.services.sources.project_files import file_statuses  # loads `pathspec`
-
     env_files = (file for processor in spec.processors for file in processor.env_file)
     private = [*astuple(find_paths(os.environ)), *(Path(f.path) for f in env_files if f.path)]
     sources = (processor.source for processor in spec.processors)

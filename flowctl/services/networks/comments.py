@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from flowctl.model.addresses import has_network, processor_of
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import plug_name
-from flowctl.services import change_log
 from flowctl.services.control import Control
+lazy from flowctl.services import change_log
 
 
 def write(control: Control, spec: NetworkSpec) -> None:

@@ -17,10 +17,10 @@ from flowctl.model.cluster.fleet import WrittenCopy
 from flowctl.model.cluster.requests import CodeQuery, RequestKind
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.states import AgentStatus
-from flowctl.planning import written_copies
 from flowctl.recipe.changes.diff import Changes
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest, from_agents
+lazy from flowctl.planning import written_copies
 
 ANSWER_TIMEOUT = 5.0
 """Seconds to wait for the answers of agents."""

@@ -22,8 +22,8 @@ from flowctl.model.networks.flow import NetworkSpec, Processor, Socket
 from flowctl.model.states import CallStatus
 from flowctl.recipe.load import embedding
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
 from flowctl.services.networks.handovers import Handovers
+lazy from flowctl.services.networks import renamed_queues
 
 _FAILED = (CallStatus.FAILED, CallStatus.CANCELLED)
 _MOST_FAILURES = 100

@@ -24,9 +24,9 @@ from flowctl.recipe.load.embedding import (
 from flowctl.recipe.load.layer_names import split_layer_names
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.services.control import Control
-from flowctl.services.networks import recipe_reading
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.sources.project_code import stored_blobs
+lazy from flowctl.services.networks import recipe_reading
 
 Opening = Callable[[], AbstractContextManager[Control]]
 """Opens the cluster whose networks can be used."""

@@ -5,7 +5,6 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from flowctl.base.text import environments
 from flowctl.base.text.environments import environment_in_name, title_of
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.addresses import address_of
@@ -13,9 +12,10 @@ from flowctl.model.networks.flow import NetworkSpec, SocketSpec
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load import environment_copies
 from flowctl.services.control import Control
-from flowctl.services.networks import unfinished_removals
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.state.db.environments import FIRST_SCHEMA
+lazy from flowctl.base.text import environments
+lazy from flowctl.services.networks import unfinished_removals
 
 _LONGEST_NAME = 63
 

@@ -4,15 +4,16 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from flowctl.base.system.polling import poll
-from flowctl.base.text import environments
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import Conflict, InvalidInput, NotFound, Refused, TimedOut
 from flowctl.model.addresses import network_of
 from flowctl.model.cluster.access import Right
-from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.networks import networks, unfinished_removals
-from flowctl.services.queues import backlog, orphaned_queues, queues
+lazy from flowctl.base.text import environments
+lazy from flowctl.services import change_log
+lazy from flowctl.services.access import former_rights
+lazy from flowctl.services.networks import networks, unfinished_removals
+lazy from flowctl.services.queues import backlog, orphaned_queues, queues
 
 _WORKER_TIMEOUT = 120.0
 """Seconds to wait for the workers of the deleted copies, which finish their running calls."""
@@ -123,8 +124,6 @@ def _await_workers(control: Control, copies: Sequence[str]) -> Iterator[str]:
 
 def _end_rights(control: Control, copies: Sequence[str]) -> None:
     """End the rights of the tokens and accounts that name a copy, if the user may change them."""
-    from flowctl.services.access import former_rights
-
     for name in copies:
         with suppress(Refused):
             former_rights.end(control, name)

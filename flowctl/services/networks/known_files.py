@@ -10,7 +10,7 @@ from flowctl.model.cluster.rollouts import Rollout, with_code_of
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.changes.diff import Changes, diff
 from flowctl.services.control import Control
-from flowctl.services.networks import operating_state, stable_versions, versions
+lazy from flowctl.services.networks import operating_state, stable_versions, versions
 
 
 class Match(NamedTuple):

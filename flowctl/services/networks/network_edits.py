@@ -20,10 +20,13 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.naming import nearest, plug_name
 from flowctl.model.networks.nodes import CANVASES
 from flowctl.services.control import Control
-from flowctl.services.networks import affected, recipe_reading, recipes
 from flowctl.services.networks.networks import waiting_text
-from flowctl.services.queues import needed_steps
 from flowctl.services.sources.planned_code import Origin
+lazy from flowctl.recipe.load import validate as validation
+lazy from flowctl.recipe.load.unsafe_settings import setting_warnings
+lazy from flowctl.recipe.load.validate_edit import validate_edit
+lazy from flowctl.services.networks import affected, recipe_reading, recipes
+lazy from flowctl.services.queues import needed_steps
 
 Edit = Callable[[NetworkSpec], NetworkSpec]
 
@@ -59,8 +62,6 @@ def edit(
 
 def _new_warnings(present: NetworkSpec, target: NetworkSpec) -> list[str]:
     """Return the warnings about unsafe settings that an edit causes."""
-    from flowctl.recipe.load.unsafe_settings import setting_warnings
-
     known = setting_warnings(present)
     return [warning for warning in setting_warnings(target) if warning not in known]
 
@@ -71,9 +72,6 @@ def validate(present: NetworkSpec, target: NetworkSpec) -> NetworkSpec:
     Raises:
         RecipeError: it has problems that `present` does not have.
     """
-    from flowctl.recipe.load.validate import validate
-    from flowctl.recipe.load.validate_edit import validate_edit
-
     source = f"network {target.name}"
     try:
         return validate_edit(present, target, source=source, read=recipe_reading.source_text)
@@ -89,14 +87,12 @@ def validate(present: NetworkSpec, target: NetworkSpec) -> NetworkSpec:
             new.append(problem)
     if new:
         raise RecipeError(tuple(new), source=source)
-    return validate(target, source=source, is_stored=True)
+    return validation.validate(target, source=source, is_stored=True)
 
 
 def _problems(spec: NetworkSpec) -> tuple[Problem, ...]:
-    from flowctl.recipe.load.validate import validate
-
     try:
-        validate(spec, source="", read=recipe_reading.source_text)
+        validation.validate(spec, source="", read=recipe_reading.source_text)
     except RecipeError as error:
         return error.problems
     return ()

@@ -11,9 +11,9 @@ from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.words import words_for
 from flowctl.model.states import Desired, may_request
-from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.sources.latest_commits import restart_with_latest
+lazy from flowctl.services import change_log
 
 _DESIRED = {
     "start": Desired.RUNNING,

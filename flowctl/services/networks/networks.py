@@ -9,11 +9,11 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import Network, Topology
 from flowctl.planning.rollout_reports import BY_HAND
 from flowctl.recipe.changes.diff import diff, differences
-from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.networks import rollout_ends
 from flowctl.services.object_names import missing_network
-from flowctl.services.queues import backlog, orphaned_queues, queues, stored_calls
+lazy from flowctl.services import change_log
+lazy from flowctl.services.networks import rollout_ends
+lazy from flowctl.services.queues import backlog, orphaned_queues, queues, stored_calls
 
 
 def list_networks(control: Control) -> list[Network]:

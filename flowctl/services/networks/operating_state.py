@@ -13,8 +13,8 @@ from flowctl.model.addresses import address_of, socket_name
 from flowctl.model.cluster.journal import WITHDRAW
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec
 from flowctl.planning.desired_concurrency import clamp_concurrency
-from flowctl.services import change_log
 from flowctl.services.control import Control
+lazy from flowctl.services import change_log
 
 _DECLARING = frozenset({"apply", "edit"})
 """The actions of the change log that write a recipe."""

@@ -10,8 +10,8 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.journal import FOLLOW, Entry
 from flowctl.recipe.changes.diff import Changes
-from flowctl.services import change_log
 from flowctl.services.control import Control
+lazy from flowctl.services import change_log
 
 
 def check(control: Control, network: str) -> Finding | None:

@@ -14,7 +14,7 @@ from flowctl.model.networks.pages import Page, Pin
 from flowctl.recipe.load.pages import object_names
 from flowctl.recipe.syntax.scalars import NAME, NAMED
 from flowctl.services.control import Control
-from flowctl.services.networks import network_edits
+lazy from flowctl.services.networks import network_edits
 
 Pages = dict[str, tuple[Pin, ...]]
 """The charts of pages by name, in their order."""

@@ -7,6 +7,9 @@ from flowctl.errors import FlowError
 from flowctl.model.calls.joining import needs
 from flowctl.model.networks.flow import Argument, Join, Socket
 from flowctl.services.control import Control
+lazy from flowctl.recipe.load.arguments import function_of
+lazy from flowctl.recipe.syntax.functions import OFFERED
+lazy from flowctl.services.networks.recipe_reading import source_text
 
 
 def reported(socket: Socket) -> Sequence[Argument]:
@@ -24,10 +27,6 @@ def expected(control: Control, socket: Socket) -> Sequence[Argument]:
     """
     if socket.task:
         return socket.task.arguments
-    from flowctl.recipe.load.arguments import function_of  # their imports take time
-    from flowctl.recipe.syntax.functions import OFFERED
-    from flowctl.services.networks.recipe_reading import source_text
-
     with suppress(FlowError):  # a sender may reach only the broker, or lack the right
         processor = control.store.flows.processor(socket.processor, socket.network)
         if function := function_of(processor.spec, socket.spec, source_text):

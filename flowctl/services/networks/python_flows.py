@@ -14,7 +14,7 @@ from importlib import import_module
 from os import PathLike
 from pathlib import Path
 from types import MappingProxyType, ModuleType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -35,12 +35,12 @@ from flowctl.recipe.load.variables import Outside
 from flowctl.recipe.syntax.document import child
 from flowctl.services.control import Control
 from flowctl.services.daemons.host_limits import usable_cores
-from flowctl.services.networks import recipe_reading, recipes
 from flowctl.services.networks.recipe_reading import FindApplied, Recipe
 from flowctl.services.sources.workspaces import upload_workspace
-
-if TYPE_CHECKING:
-    from flowctl.services.sources.applications import Discovery
+lazy from flowctl.recipe.load.dump import recipe_values
+lazy from flowctl.services.networks import recipe_reading, recipes
+lazy from flowctl.services.sources import application_hosts, application_networks
+lazy from flowctl.services.sources.applications import Discovery
 
 _PROJECT_MARKS = ("pyproject.toml", "requirements.txt", ".git")
 _APPLICATION = re.compile(r"--(celery|django) (.*)", re.DOTALL)
@@ -125,8 +125,6 @@ def read(
 
 def _layers(location: RecipeLocation, stdin: bytes) -> list[Layer]:
     if isinstance(location, NetworkSpec):
-        from flowctl.recipe.load.dump import recipe_values
-
         return [recipe_reading.layer_of(recipe_values(location), "program")]
     if isinstance(location, App | type):
         return [_declared_layer(location)]
@@ -172,9 +170,6 @@ def _complete(
 def _discovery(
     control: Control | None, applied: FindApplied | None, *, is_private: bool, warns: bool
 ) -> Discovery:
-    from flowctl.services.sources import application_hosts, application_networks
-    from flowctl.services.sources.applications import Discovery
-
     def hosts_of(network: str) -> application_hosts.Hosts:
         return application_hosts.read(control, network) if control else application_hosts.Hosts()
 

@@ -8,7 +8,6 @@ from stat import S_IMODE
 
 from flowctl.base.config.paths import expand
 from flowctl.base.system.files import open_atomically, set_mode
-from flowctl.base.text import texts
 from flowctl.errors import Conflict, InvalidInput, NotText, Refused
 from flowctl.model.networks.flow import Network
 from flowctl.portable.formats import charsets
@@ -17,7 +16,8 @@ from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.editing.rewrite import rewrite_recipe
 from flowctl.recipe.load.layer_names import split_layer_names
 from flowctl.services.daemons.host_limits import usable_cores
-from flowctl.services.networks import recipe_reading
+lazy from flowctl.base.text import texts
+lazy from flowctl.services.networks import recipe_reading
 
 DIFFS = (".diff", ".patch")
 """The endings of files that get a diff instead of a recipe."""

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from flowctl.base.text import texts
 from flowctl.errors import (
     InvalidInput,
     NotText,
@@ -25,13 +24,23 @@ from flowctl.model.networks.flow import (
 from flowctl.portable.celery.support import WITHOUT_DJANGO_TASKS
 from flowctl.recipe.syntax.document import Position, child
 from flowctl.services.daemons.host_limits import usable_cores
+lazy from flowctl.base.text import texts
+lazy from flowctl.recipe.load import dump, parse, validate
+lazy from flowctl.recipe.load.ambiguous_queues import ambiguous_queue_warnings
+lazy from flowctl.recipe.load.arguments import unfed_arguments, unfed_text
+lazy from flowctl.recipe.load.kept_comments import with_comments
+lazy from flowctl.recipe.load.layers import by_network
+lazy from flowctl.recipe.load.parse import read_layer
+lazy from flowctl.recipe.load.unsafe_settings import setting_warnings
+lazy from flowctl.recipe.load.variables import Outside
+lazy from flowctl.recipe.pyfi import convert as from_pyfi
+lazy from flowctl.services.sources import git_code
+lazy from flowctl.services.sources.applications import Discovery
 
 if TYPE_CHECKING:
     from flowctl.recipe.load.applications import Discover
     from flowctl.recipe.load.layers import Layer
-    from flowctl.recipe.load.variables import Outside
     from flowctl.recipe.pyfi.convert import Converted
-    from flowctl.services.sources.applications import Discovery
 
 MAX_FILE_SIZE = 16 * 1024 * 1024
 """Bytes of the largest file that is read; the parser has a smaller limit."""
@@ -89,8 +98,6 @@ def read(
         RecipeError: a recipe is invalid.
         InvalidInput: the file cannot be read, the folder contains no recipe, or an import fails.
     """
-    from flowctl.recipe.load.layers import by_network
-
     outside = outside_with({})
     networks = by_network([read_layers(location, stdin)], outside)
     return [complete(layers, outside, applied=applied, warns=warns) for layers in networks]
@@ -98,15 +105,11 @@ def read(
 
 def outside_with(given: Mapping[str, str]) -> Outside:
     """Return the values for variables: the given ones, and those of this process."""
-    from flowctl.recipe.load.variables import Outside
-
     return Outside(given, os.environ)
 
 
 def read_layers(location: str, stdin: bytes = b"") -> list[Layer]:
     """Return the layer of a file or of `-`, or those of a folder in the order of their names."""
-    from flowctl.recipe.load.parse import read_layer
-
     if location == "-":
         return [read_layer(_decode(stdin, "stdin"), "stdin", str(Path.cwd()))]
     path = Path(location)
@@ -124,7 +127,6 @@ def complete(
     """Return the recipe of layers, with the tasks of the applications that their files name."""
     if not any(re.search("celery|django", layer.text) for layer in layers):
         return from_layers(layers, outside)
-    from flowctl.services.sources.applications import Discovery
 
     discovery = Discovery(usable_cores(), applied=applied, warns=warns)
     return with_findings(from_layers(layers, outside, discovery.find), discovery)
@@ -151,12 +153,10 @@ def convert(location: str, *, stdin: bytes = b"") -> Converted:
         RecipeError: it is invalid.
         InvalidInput: the file cannot be read.
     """
-    from flowctl.recipe.pyfi.convert import convert
-    from flowctl.services.sources import git_code
 
     source = "stdin" if location == "-" else location
     text = _decode(stdin, source) if location == "-" else _read_file(Path(location))
-    return convert(text, source=source, read_code=git_code.read_module)
+    return from_pyfi.convert(text, source=source, read_code=git_code.read_module)
 
 
 def _recipes_in(folder: Path) -> Iterator[Path]:
@@ -187,8 +187,6 @@ def parse_recipe(text: str, source: str, folder: Path) -> Recipe:
     Raises:
         RecipeError: it is invalid.
     """
-    from flowctl.recipe.load.parse import read_layer
-
     return from_layers([read_layer(text, source, str(folder))], outside_with({}))
 
 
@@ -200,15 +198,11 @@ def from_layers(
     Raises:
         RecipeError: it is invalid.
     """
-    from flowctl.recipe.load import parse
-
     parsed = parse.parse_layers(
         layers, outside, read=source_text, auto_concurrency=usable_cores(), discover=discover
     )
     spec = parsed.spec
     if commented := [layer.text for layer in layers if "#" in layer.text]:
-        from flowctl.recipe.load.kept_comments import with_comments
-
         spec = with_comments(spec, *commented)
     files = {layer.source for layer in layers if layer.text}
     uses_networks = any(processor.network for processor in spec.processors)
@@ -250,8 +244,6 @@ def layer_of(values: Mapping[str, Any], source: str, folder: Path | None = None)
     Raises:
         InvalidInput: a value cannot be written in a recipe.
     """
-    from flowctl.recipe.load import validate
-
     try:
         json.dumps(values, allow_nan=False)  # only a check: recipes hold what JSON can
     except (TypeError, ValueError, RecursionError) as error:
@@ -265,24 +257,18 @@ def from_spec(spec: NetworkSpec, source: str = "program") -> Recipe:
     Raises:
         RecipeError: the network is invalid; the problems have paths, but no lines.
     """
-    from flowctl.recipe.load.validate import validate
-
-    valid = validate(spec, source=source, folder=str(Path.cwd()), read=source_text)
+    valid = validate.validate(spec, source=source, folder=str(Path.cwd()), read=source_text)
     return Recipe(spec=valid, source=source)
 
 
 def text(recipe: Recipe) -> str:
     """Return a recipe as text."""
-    from flowctl.recipe.load.dump import dump
-
-    return dump(recipe.spec)
+    return dump.dump(recipe.spec)
 
 
 def document(text: str) -> Any:
     """Return the text of a recipe as values."""
-    from flowctl.recipe.load.dump import document
-
-    return document(text)
+    return dump.document(text)
 
 
 def source_text(path: str) -> str | None:
@@ -296,10 +282,6 @@ def source_text(path: str) -> str | None:
 
 def warnings(spec: NetworkSpec) -> list[str]:
     """Return what is valid in a network, but probably a mistake."""
-    from flowctl.recipe.load.ambiguous_queues import ambiguous_queue_warnings
-    from flowctl.recipe.load.arguments import unfed_arguments, unfed_text
-    from flowctl.recipe.load.unsafe_settings import setting_warnings
-
     unfed = unfed_arguments(spec, source_text)
     sentences = [unfed_text(socket, missing) for socket, missing in unfed.items()]
     sentences += setting_warnings(spec)

@@ -34,17 +34,26 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.snapshots import CodeChange
 from flowctl.model.networks.words import Words, words_for
 from flowctl.model.summaries import AffectedWork
-from flowctl.recipe.changes import canary_changes
 from flowctl.recipe.changes.diff import Changes, diff, differences, with_edited
 from flowctl.recipe.load.tasks import text_of
-from flowctl.services import change_log
-from flowctl.services.access import former_rights
-from flowctl.services.cluster import extensions
 from flowctl.services.control import Control
 from flowctl.services.daemons.host_limits import usable_cores
-from flowctl.services.networks import (
+from flowctl.services.networks.pinned_containers import check_engines
+from flowctl.services.networks.recipe_reading import Recipe
+from flowctl.services.sources.env_files import EnvFiles
+from flowctl.services.sources.planned_code import Origin, PlannedCode
+from flowctl.services.sources.project_code import ProjectCode
+lazy from flowctl.recipe.changes import canary_changes
+lazy from flowctl.recipe.load.dump import dump
+lazy from flowctl.recipe.load.pages import without_missing
+lazy from flowctl.services import change_log
+lazy from flowctl.services.access import former_rights, secret_values
+lazy from flowctl.services.cluster import extensions
+lazy from flowctl.services.networks import (
     affected,
     affected_schedules,
+    changed_events,
+    changed_types,
     comments,
     environment_plans,
     operating_state,
@@ -53,13 +62,9 @@ from flowctl.services.networks import (
     renamed_queues,
     rollout_ends,
 )
-from flowctl.services.networks.pinned_containers import check_engines
-from flowctl.services.networks.recipe_reading import Recipe
-from flowctl.services.queues import foreign_queues
-from flowctl.services.sources import env_files
-from flowctl.services.sources.env_files import EnvFiles
-from flowctl.services.sources.planned_code import Origin, PlannedCode
-from flowctl.services.sources.project_code import ProjectCode
+lazy from flowctl.services.queues import foreign_queues
+lazy from flowctl.services.sources import env_files
+lazy from flowctl.services.sources.applications import Discovery
 
 Present = tuple[NetworkSpec | None, int | None]
 """A network and the revision at which it was read."""
@@ -277,8 +282,6 @@ def _with_kept_pages(
     if stored and origin is Origin.RECIPE and not (recipe.has_pages or spec.pages):
         spec = msgspec.structs.replace(spec, pages=stored.pages)
     if spec.pages:
-        from flowctl.recipe.load.pages import without_missing
-
         return without_missing(spec)
     return spec, []
 
@@ -300,12 +303,8 @@ def _notes_on_changes(
         notes += affected_schedules.deletion_warnings(control, spec.name)
         notes += renamed_queues.former_name_warnings(control, spec.name)
     if changes.of("socket"):
-        from flowctl.services.networks import changed_events
-
         notes += changed_events.warnings(control, changes)
     if recipe.parameters:
-        from flowctl.services.networks import changed_types
-
         notes += changed_types.warnings(control, changes, spec, recipe.parameters)
     return notes
 
@@ -331,7 +330,6 @@ def _with_new_applications(
     if control.is_remote:
         remedy = "use flowctl apply"
         raise Refused("an application cannot be imported from this cockpit", remedy=remedy)
-    from flowctl.services.sources.applications import Discovery
 
     discovery = Discovery(usable_cores(), applied=lambda _name: present, warns=warns)
     spec = discovery.complete(recipe.spec, names)
@@ -527,8 +525,6 @@ def with_checks(control: Control, planned: Plan, together: Collection[str]) -> P
 
 def _check_secret_key(control: Control, planned: Plan) -> None:
     if planned.env_files and planned.env_files.changed:
-        from flowctl.services.access import secret_values  # loads `cryptography`
-
         secret_values.require_key(control)
 
 
@@ -544,6 +540,4 @@ def check_links(control: Control, changes: Changes) -> None:
 
 def export(control: Control, network: str) -> str:
     """Return the recipe of a network as text."""
-    from flowctl.recipe.load.dump import dump
-
     return dump(control.store.flows.newest_spec(network))

@@ -14,7 +14,9 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import PlugSpec
 from flowctl.model.networks.naming import links_networks
 from flowctl.services.control import Control
-from flowctl.services.networks import (
+from flowctl.services.networks.recipe_reading import Recipe
+from flowctl.services.networks.recipes import Plan
+lazy from flowctl.services.networks import (
     applying,
     canaries,
     canary_choice,
@@ -23,8 +25,6 @@ from flowctl.services.networks import (
     recipes,
     withdrawn_code,
 )
-from flowctl.services.networks.recipe_reading import Recipe
-from flowctl.services.networks.recipes import Plan
 
 
 class Request(Struct, frozen=True, kw_only=True):

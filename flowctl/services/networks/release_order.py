@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from flowctl.errors import Conflict, Denied
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import RELEASING, SAME_FILES
-from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.networks.recipes import Plan, check_live_commit, check_revision
+lazy from flowctl.services import change_log
 
 
 def record_commit(control: Control, planned: Plan) -> None:

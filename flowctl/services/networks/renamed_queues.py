@@ -36,7 +36,8 @@ from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
 from flowctl.services.object_names import words
-from flowctl.services.queues import backlog, queues
+lazy from flowctl.services.access.accounts import follow_processor
+lazy from flowctl.services.queues import backlog, queues
 
 GRACE_PERIOD = timedelta(minutes=10)
 """After this time nothing in an old queue is unacknowledged.
@@ -100,10 +101,8 @@ def follow_changes(control: Control, changes: Changes) -> None:
     if changes.names or any(change.action == "remove" for change in changes.changes):
         follow_soon(control)
     if homes := sorted({processor_of(SocketName(name)) for name in moves(changes).values()}):
-        from flowctl.services.access import accounts  # only now: most changes move nothing
-
         for processor in homes:
-            accounts.follow_processor(control, changes.network, processor)
+            follow_processor(control, changes.network, processor)
 
 
 def move_notes(changes: Changes) -> list[str]:

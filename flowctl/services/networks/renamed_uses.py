@@ -18,8 +18,8 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import FOLLOW
 from flowctl.model.networks.secret import Secret
 from flowctl.recipe.changes.diff import diff, differences
-from flowctl.services import change_log
 from flowctl.services.control import Control
+lazy from flowctl.services import change_log
 
 
 def rename_processor(control: Control, network: str, old: str, new: str) -> None:

@@ -19,11 +19,18 @@ from flowctl.model.networks.secret import Secret
 from flowctl.recipe.changes.diff import diff, differences
 from flowctl.recipe.load.new_names import renamed_network
 from flowctl.recipe.syntax.scalars import NAME
-from flowctl.services import change_log
-from flowctl.services.access import accounts, former_rights
-from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import environment_plans, network_edits, renamed_queues, renamed_uses
+lazy from flowctl.base.config import encryption
+lazy from flowctl.services import change_log
+lazy from flowctl.services.access import accounts, former_rights
+lazy from flowctl.services.access.secret_keys import PrivateKeys
+lazy from flowctl.services.cluster import processors
+lazy from flowctl.services.networks import (
+    environment_plans,
+    network_edits,
+    renamed_queues,
+    renamed_uses,
+)
 
 KIND = "name"
 """The kind of the difference that the change log stores for a new name."""
@@ -191,9 +198,6 @@ def _for_network(control: Control, old: str, new: str) -> list[Secret]:
     secrets = control.store.secrets.list_secrets(old)
     if not secrets:
         return []
-    from flowctl.base.config import encryption  # loads slowly, and most networks have no secrets
-    from flowctl.services.access.secret_keys import PrivateKeys
-
     keys = PrivateKeys(control.settings.secret_keys)
     key = control.store.secrets.encryption_keys()[0]
     return [

@@ -12,9 +12,9 @@ from flowctl.model.cluster.journal import WITHDRAW, Entry
 from flowctl.model.cluster.rollouts import REPLACED, SCHEDULER, Rollout, RolloutState
 from flowctl.model.networks.commit import Checkout
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.networks import stable_versions
+lazy from flowctl.services import change_log
+lazy from flowctl.services.networks import stable_versions
 
 
 def promote(control: Control, rollout: Rollout, reason: str, term: int | None = None) -> bool:

@@ -9,13 +9,13 @@ from flowctl.base.text.formatting import first_of
 from flowctl.errors import Conflict, InvalidInput, NotFound, Refused, Undecided, Withdrawn
 from flowctl.model.addresses import Address, split_address
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
-from flowctl.planning import findings, rollout_reports
 from flowctl.planning.rollout_reports import BY_HAND, sentence
-from flowctl.services import waiting
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from flowctl.services.networks import rollout_ends
 from flowctl.services.object_names import refuse_unknown, scope
+lazy from flowctl.planning import findings, rollout_reports
+lazy from flowctl.services import waiting
+lazy from flowctl.services.cluster import fleet
+lazy from flowctl.services.networks import rollout_ends
 
 _LATE = 60.0
 """Seconds after the time limit of a rollout at which waiting for a scheduler ends."""

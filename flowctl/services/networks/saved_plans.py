@@ -6,7 +6,6 @@ import msgspec
 
 from flowctl.base import decoding
 from flowctl.base.system import ssh_calls
-from flowctl.base.text import texts
 from flowctl.errors import (
     Conflict,
     InvalidInput,
@@ -15,13 +14,12 @@ from flowctl.model.networks.flow import (
     NetworkSpec,
 )
 from flowctl.services.control import Control
-from flowctl.services.networks import (
-    environment_plans,
-    recipes,
-)
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.sources.planned_code import Origin
+lazy from flowctl.base.text import texts
+lazy from flowctl.recipe.load.validate import validate
+lazy from flowctl.services.networks import environment_plans, recipes
 
 
 class SavedPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -74,8 +72,6 @@ def reload(control: Control, content: bytes, source: str = "FILE") -> list[Plan]
         RecipeError: a saved network is invalid.
         Conflict: a network changed since the plan was made.
     """
-    from flowctl.recipe.load.validate import validate
-
     plans = []
     for old in read_saved(content, source):
         spec = validate(old.recipe.spec, source=source)

@@ -26,9 +26,10 @@ from flowctl.model.calls.canvas import START
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import Socket, Task
 from flowctl.model.networks.naming import nearest
-from flowctl.services import change_log, task_lookup
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
+lazy from flowctl.services import change_log, task_lookup
+lazy from flowctl.services.networks.embedded import entry as embedded_entry
 
 if TYPE_CHECKING:
     from flowctl.model.calls.call_queries import CallFilter
@@ -123,9 +124,7 @@ def _find_by_processor(control: Control, address: str) -> Socket:
     try:
         return control.store.flows.socket(name, network)  # its errors say what is wrong
     except NotFound:
-        from flowctl.services.networks import embedded  # loads the grammar of recipes
-
-        if entry := embedded.entry(control, network, name):
+        if entry := embedded_entry(control, network, name):
             return entry
         raise
 

@@ -7,11 +7,11 @@ from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.addresses import address_of
 from flowctl.model.networks.flow import Task
 from flowctl.recipe.syntax.functions import Function, SyntaxProblem, functions
-from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
 from flowctl.services.networks.recipe_reading import source_text
 from flowctl.services.networks.recipes import module_text
+lazy from flowctl.services.cluster import processors
+lazy from flowctl.services.networks import sockets
 
 
 def list_functions(control: Control, address: str) -> list[Function]:

@@ -10,7 +10,7 @@ from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import JSON
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.arguments import function_of, join_arguments
-from flowctl.services.networks import recipe_reading
+lazy from flowctl.services.networks import recipe_reading
 
 
 def needed_arguments(spec: NetworkSpec, socket: str) -> tuple[str, ...]:

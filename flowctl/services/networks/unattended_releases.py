@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterable, Sequence
 
 from flowctl.base.clock import within
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, release_checks
 from flowctl.services.networks.checkouts import with_checkout
 from flowctl.services.networks.recipe_reading import Recipe
+lazy from flowctl.services.networks import applying, release_checks
 
 
 def release(

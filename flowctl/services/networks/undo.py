@@ -38,10 +38,12 @@ from flowctl.recipe.changes.change_text import describe_change
 from flowctl.recipe.changes.diff import Changes, diff, refuse_stale, revert
 from flowctl.recipe.editing.draft_edits import with_new_names
 from flowctl.recipe.load.new_names import in_turn
-from flowctl.services import change_log
-from flowctl.services.cluster import socket_pauses
 from flowctl.services.control import Control
-from flowctl.services.networks import (
+from flowctl.services.networks.networks import refuse_while_waiting
+lazy from flowctl.recipe.load.validate import validate
+lazy from flowctl.services import change_log
+lazy from flowctl.services.cluster import socket_pauses
+lazy from flowctl.services.networks import (
     affected,
     recipes,
     renamed_queues,
@@ -49,8 +51,7 @@ from flowctl.services.networks import (
     rollout_ends,
     stable_versions,
 )
-from flowctl.services.networks.networks import refuse_while_waiting
-from flowctl.services.queues import backlog, needed_steps, queues, trash
+lazy from flowctl.services.queues import backlog, needed_steps, queues, trash
 
 _RECENT = 500
 _OPERATED = frozenset({"requested", "gate", "pause", "serving", "lock"})
@@ -503,8 +504,6 @@ def _refuse_invalid(
     control: Control, entry: Entry, planned: _UndoPlan, *, verb: str, force: bool
 ) -> None:
     """Refuse an invalid network, and queues with messages that would lose their consumer."""
-    from flowctl.recipe.load.validate import validate
-
     if planned.target is not None:
         source = f"network {entry.network} without change {entry.id}"
         validate(planned.spec, source=source, is_stored=True)

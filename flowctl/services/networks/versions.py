@@ -23,12 +23,13 @@ from flowctl.model.networks.snapshots import CodeChange
 from flowctl.recipe.changes.diff import Changes, diff, differences, revert
 from flowctl.recipe.changes.rebase import rebase
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, network_edits, stable_versions
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.object_names import scope, split, the_network
-from flowctl.services.sources import code_changes
 from flowctl.services.sources.planned_code import Origin
+lazy from flowctl.recipe.load.dump import dump
+lazy from flowctl.services.networks import applying, network_edits, stable_versions
+lazy from flowctl.services.sources import code_changes
 
 _ROWS = 500
 _CONTENT = ("snapshot", "commit", "code")
@@ -252,8 +253,6 @@ def export(control: Control, text: str) -> str:
     Raises:
         NotFound: there is no such version, or it has expired.
     """
-    from flowctl.recipe.load.dump import dump
-
     version_address = _versioned_address(control, text)
     return dump(_require_existing(spec(control, version_address), version_address))
 

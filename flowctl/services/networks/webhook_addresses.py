@@ -12,8 +12,8 @@ from flowctl.model.networks.flow import NetworkSpec, Socket, SocketSpec
 from flowctl.model.networks.webhooks import PATH
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
-from flowctl.services import change_log
 from flowctl.services.control import Control
+lazy from flowctl.services import change_log
 
 
 def paths(control: Control, network: str) -> dict[str, str]:

@@ -12,11 +12,11 @@ from flowctl.errors import Refused
 from flowctl.model.cluster.journal import SAME_FILES
 from flowctl.model.cluster.rollouts import Rollout
 from flowctl.planning.rollout_reports import BY_HAND, sentence
-from flowctl.recipe.changes import canary_changes
 from flowctl.services.control import Control
-from flowctl.services.networks import known_files
 from flowctl.services.networks.known_files import Match
 from flowctl.services.networks.recipes import Plan
+lazy from flowctl.recipe.changes import canary_changes
+lazy from flowctl.services.networks import known_files
 
 _REMEDY = "repair the code; or try it again with --canary 10%, or give it all runs with --canary 0"
 _REQUESTS = ("apply", "restore", SAME_FILES)

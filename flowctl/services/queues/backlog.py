@@ -20,8 +20,8 @@ from flowctl.model.addresses import QueueName, is_dead, is_trash, network_of, qu
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.networks.naming import resolve_target
 from flowctl.services.control import Control
-from flowctl.services.queues import storages, unrun_calls
 from flowctl.services.queues.storages import BrokerMessages, DelayedMessages, Storage
+lazy from flowctl.services.queues import storages, unrun_calls
 
 FULL_PAUSE = 0.5
 """Seconds between attempts at a full queue."""

@@ -30,7 +30,7 @@ from flowctl.model.calls.waiting_tags import waiting_tags
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.summaries import QueueRow
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog
+lazy from flowctl.services.queues import backlog
 
 SAMPLE = 1_000
 """Calls of each source whose tags are read."""

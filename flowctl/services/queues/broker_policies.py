@@ -9,7 +9,9 @@ from flowctl.base.config.addresses import nodes_of
 from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError
 from flowctl.services.control import Control
-from flowctl.services.queues import queues
+lazy from flowctl.broker.rabbit.management.management import RabbitAccounts
+lazy from flowctl.broker.rabbit.management.policies import effects
+lazy from flowctl.services.queues import queues
 
 REMEDY = (
     "exclude the queues of flowctl from the policy: "
@@ -42,9 +44,6 @@ def limits(control: Control, management: str = "", timeout: float = _TIMEOUT) ->
     Raises:
         Unavailable: the management API does not answer, or refuses this user.
     """
-    from flowctl.broker.rabbit.management.management import RabbitAccounts
-    from flowctl.broker.rabbit.management.policies import effects
-
     policies = RabbitAccounts(control.settings.broker, management, timeout).policies()
     of_flowctl = queues.model_queue_names(control) | {
         trash.queue for trash in control.store.journal.trash()

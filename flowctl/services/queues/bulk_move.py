@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from flowctl.model.addresses import QueueName
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog
+lazy from flowctl.services.queues import backlog
 
 SLICE = 10_000
 """Messages in a batch."""

@@ -5,7 +5,7 @@ from flowctl.model.cuts import Bounded, Cut
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.portable.celery.names import name_of
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog
+lazy from flowctl.services.queues import backlog
 
 
 def sockets_of(control: Control, network: str, queue: str) -> list[Socket]:

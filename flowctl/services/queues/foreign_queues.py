@@ -10,7 +10,7 @@ from flowctl.model.networks.flow import PlugSpec, SocketSpec
 from flowctl.model.networks.naming import leaves_network, plug_queue
 from flowctl.recipe.changes.diff import Changes
 from flowctl.services.control import Control
-from flowctl.services.queues import queues
+lazy from flowctl.services.queues import queues
 
 _TIMEOUT = 3.0
 """Seconds to wait for the broker: recipes can be applied without it, and workers check again."""

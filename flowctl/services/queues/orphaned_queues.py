@@ -23,7 +23,7 @@ from flowctl.model.addresses import (
 from flowctl.model.calls.calls import Event
 from flowctl.model.summaries import QueueRow
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog
+lazy from flowctl.services.queues import backlog
 
 LEFT = "left"
 """The role of such a queue, and the action of the event that records it."""

@@ -49,14 +49,20 @@ from flowctl.model.ids import suggest_id
 from flowctl.model.networks.flow import Plug, Socket, Topology
 from flowctl.model.networks.naming import nearest, resolve_target, with_queue
 from flowctl.model.summaries import QueueRow
-from flowctl.services import change_log, object_names, task_lookup
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.services.queues import backlog, hidden_messages, orphaned_queues, trash, unrun_calls
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
 from flowctl.services.queues.cancelled_runs import letters_to_send
 from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.queues.orphaned_queues import LEFT
+lazy from flowctl.services import change_log, object_names, task_lookup
+lazy from flowctl.services.queues import (
+    backlog,
+    hidden_messages,
+    orphaned_queues,
+    trash,
+    unrun_calls,
+)
 
 MOST_UNDOABLE = 2_000
 """The maximum number of message IDs that a move records to be undoable."""

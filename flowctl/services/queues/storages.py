@@ -15,7 +15,7 @@ from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.waits import held_text
 from flowctl.services.control import Control
-from flowctl.services.queues import unrun_calls
+lazy from flowctl.services.queues import unrun_calls
 
 PAGE = 500
 """Messages in the database that are read, or taken out, at once."""

@@ -16,8 +16,8 @@ from flowctl.model.addresses import QueueName
 from flowctl.model.calls.cancellation_keys import Recipient, for_network
 from flowctl.model.calls.messages import Timer
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog, unrun_calls
 from flowctl.services.queues.backlog import FULL_PAUSE
+lazy from flowctl.services.queues import backlog, unrun_calls
 
 BATCH = 500
 """Timers that fire in one transaction."""

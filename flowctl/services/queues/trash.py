@@ -19,11 +19,11 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Entry, Shift, Trash
 from flowctl.model.ids import new_id
 from flowctl.model.summaries import QueueRow
-from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.services.queues import backlog, unrun_calls
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
+lazy from flowctl.services import change_log
+lazy from flowctl.services.queues import backlog, unrun_calls
 
 
 def throw(

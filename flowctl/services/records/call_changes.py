@@ -7,9 +7,9 @@ from flowctl.model.addresses import QueueName, processor_of, queue_prefix
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.access import Right
-from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
+lazy from flowctl.services import change_log
+lazy from flowctl.services.networks import renamed_queues
 
 MOST_NAMED = 20
 """Calls that an entry of the history names."""

@@ -17,9 +17,9 @@ from flowctl.model.calls.tags import Selector, Tag
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
-from flowctl.planning import passed_tags, tagged_calls
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
+lazy from flowctl.planning import passed_tags, tagged_calls
+lazy from flowctl.services.networks import renamed_queues
 
 
 def links(control: Control, run_calls: Sequence[Call]) -> list[tagged_calls.Link]:

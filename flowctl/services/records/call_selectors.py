@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Mapping
 from itertools import islice
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -15,10 +14,11 @@ from flowctl.model.ids import RunId
 from flowctl.model.networks.flow import Processor
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, words
-from flowctl.services.records import call_pages, tags
-
-if TYPE_CHECKING:
-    from flowctl.services.networks.versions import VersionAddress
+lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.networks.versions import VersionAddress
+lazy from flowctl.services.networks.versions import address as version_address
+lazy from flowctl.services.networks.versions import is_address as is_version_address
+lazy from flowctl.services.records import call_pages, tags
 
 Tags = Iterable[object] | Mapping[str, object] | int | None
 _UNKNOWN_TAG = (
@@ -95,8 +95,6 @@ def resolve_version(control: Control, text: str) -> tuple[int, tuple[tuple[str, 
     These are its own name, those of its copies, and their former names. `shop@7` stands for all
     processors.
     """
-    from flowctl.services.networks import renamed_queues  # most listings do not need it
-
     every = control.store.flows.processors()
     network, processor, number = _address(control, text, every)
     assert number is not None
@@ -116,17 +114,15 @@ def resolve_version(control: Control, text: str) -> tuple[int, tuple[tuple[str, 
 
 
 def _address(control: Control, text: str, every: list[Processor]) -> VersionAddress:
-    from flowctl.services.networks import versions
-
     name, _, number = text.partition("@")
-    if not (versions.is_address(text) and len(number) < 10 and int(number)):
+    if not (is_version_address(text) and len(number) < 10 and int(number)):
         raise InvalidInput(
             f'invalid version "{text}"', remedy="write APP/PROCESSOR@NUMBER: shop/price@7"
         )
     if not has_network(name) and all(candidate.network != name for candidate in every):
         processor = control.store.flows.processor(name, control.settings.network)
-        return versions.VersionAddress(processor.network, processor.name, int(number))
-    address = versions.address(control, text)
+        return VersionAddress(processor.network, processor.name, int(number))
+    address = version_address(control, text)
     if not address.processor:
         control.store.flows.network(address.network)
     return address

@@ -11,9 +11,9 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Pipeline, name_of, node_id
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.tags import MOST_SHOWN, Tag
-from flowctl.planning import tagged_calls
 from flowctl.services.control import Control
-from flowctl.services.records import call_descent, tags
+lazy from flowctl.planning import tagged_calls
+lazy from flowctl.services.records import call_descent, tags
 
 _MOST_ANCESTORS = 50
 """Levels above a call in which its tags are searched."""

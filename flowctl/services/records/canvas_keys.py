@@ -24,7 +24,7 @@ from flowctl.model.calls.canvas import COMPOSITION, Step, nodes
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.services.control import Control
-from flowctl.services.records import send_warnings
+lazy from flowctl.services.records import send_warnings
 
 _REMEDY = "all compositions of an app share their keys; name the work in the key"
 _MAY_CATCH = ("catch", COMPOSITION)

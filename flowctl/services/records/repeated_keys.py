@@ -15,8 +15,8 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId
 from flowctl.portable.formats.fingerprints import Fingerprint, fingerprint
 from flowctl.services.control import Control
-from flowctl.services.records import keys, send_warnings
-from flowctl.services.values import transfers
+lazy from flowctl.services.records import keys, send_warnings
+lazy from flowctl.services.values import transfers
 
 MOST_COMPARED = 16 << 20
 """Bytes of a large value up to which its content is compared."""

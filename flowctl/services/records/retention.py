@@ -26,12 +26,12 @@ from flowctl.model.cluster.retention import (
 from flowctl.model.networks.flow import PlugKind, Track
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus
-from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import backlog, orphaned_queues, trash
-from flowctl.services.records import call_changes
-from flowctl.services.values import collection
+lazy from flowctl.services import change_log
+lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.queues import backlog, orphaned_queues, trash
+lazy from flowctl.services.records import call_changes
+lazy from flowctl.services.values import collection
 
 _PAUSE = 0.01
 """Seconds between transactions, in which other threads get the connection that they share."""

@@ -10,7 +10,7 @@ from flowctl.services.control import Control
 from flowctl.services.logs.log_tail import Piece
 from flowctl.services.logs.logs import Line
 from flowctl.services.logs.remote_logs import MergedLogs
-from flowctl.services.records import call_tags, tags
+lazy from flowctl.services.records import call_tags, tags
 
 
 def with_tags(control: Control, lines: Sequence[Line]) -> list[Line]:

@@ -31,7 +31,7 @@ from flowctl.model.networks.flow import Socket
 from flowctl.portable.formats.references import ids_in
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.services.queues import backlog
+lazy from flowctl.services.queues import backlog
 
 ALL = 1 << 40
 """A limit that all runs are within."""

@@ -37,16 +37,16 @@ from flowctl.model.cuts import Bounded, Cut, bounded
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.naming import resolve_target
 from flowctl.model.states import CallStatus
-from flowctl.services import object_names
-from flowctl.services.calls import calls, queued, run_states
 from flowctl.services.calls.run_states import Run
-from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import stored_calls
-from flowctl.services.records import tags
 from flowctl.services.runs.queue_readings import QueueReadings
-from flowctl.services.waits import waits
+lazy from flowctl.services import object_names
+lazy from flowctl.services.calls import calls, queued, run_states
+lazy from flowctl.services.cluster import health
+lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.queues import stored_calls
+lazy from flowctl.services.records import tags
+lazy from flowctl.services.waits import waits
 
 ROWS = 20
 _UNTRACKED = "its processor does not record all calls (`track`)"

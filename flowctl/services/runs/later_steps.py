@@ -11,10 +11,10 @@ from flowctl.errors import StateDenied
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Canvas, node_id, positioned_steps
 from flowctl.model.calls.tags import Selector, Tag
-from flowctl.planning import passed_tags, tagged_calls
 from flowctl.services.control import Control
-from flowctl.services.records import call_descent
-from flowctl.services.runs import queued_item_tags, sibling_steps
+lazy from flowctl.planning import passed_tags, tagged_calls
+lazy from flowctl.services.records import call_descent
+lazy from flowctl.services.runs import queued_item_tags, sibling_steps
 
 
 class LaterSteps(NamedTuple):

@@ -7,7 +7,7 @@ from flowctl.broker.base import Depth
 from flowctl.errors import Denied, Unavailable
 from flowctl.model.addresses import QueueName, network_of
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog
+lazy from flowctl.services.queues import backlog
 
 _BROKER_TIMEOUT = 2.0
 _SHORT_QUEUE = 200

@@ -17,11 +17,11 @@ from flowctl.model.calls.tags import Selector, Tag, TagRow, input_rows, split_te
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
-from flowctl.planning import tagged_calls
 from flowctl.planning.canvas import pointer_of
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.services.records import tags
+lazy from flowctl.planning import tagged_calls
+lazy from flowctl.services.records import tags
 
 MOST_RUNS = 200
 """The runs whose queued steps are read; those with the most steps come first."""

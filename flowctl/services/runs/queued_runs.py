@@ -22,11 +22,11 @@ from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
 from flowctl.model.calls.wait_reasons import WaitKind
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
-from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog
-from flowctl.services.runs import found_runs
 from flowctl.services.runs.unstarted_runs import UnstartedRun
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.queues import backlog
+lazy from flowctl.services.runs import found_runs
 
 _BROKER_TIMEOUT = 2.0
 _BATCH = 2_000

@@ -29,7 +29,7 @@ from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import at, pointer_of
 from flowctl.services.control import Control
-from flowctl.services.networks import task_names
+lazy from flowctl.services.networks import task_names
 
 _MOST_PLACED = 10_000
 """The steps of a canvas whose IDs are derived; a queued one among the others has no position."""

@@ -9,7 +9,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.pointers import Path, read_pointer
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.networks import renamed_queues
 
 
 def handlers_of(run_calls: Sequence[Call], own: Collection[str]) -> list[str]:

@@ -22,7 +22,8 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.waits import JoinMode
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import (
+from flowctl.services.control import Control
+lazy from flowctl.services.calls import (
     earlier_replays,
     failed_calls,
     letter_lookup,
@@ -30,10 +31,9 @@ from flowctl.services.calls import (
     reported_failures,
     retry_checks,
 )
-from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import backlog, unrun_calls
-from flowctl.services.records import call_changes, call_descent
+lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.queues import backlog, unrun_calls
+lazy from flowctl.services.records import call_changes, call_descent
 
 
 class _SocketLetters(NamedTuple):

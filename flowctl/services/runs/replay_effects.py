@@ -16,7 +16,7 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.lineage import Lineage
 from flowctl.planning.replay_joins import Lack, join_sockets
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.networks import renamed_queues
 
 _RUNS_PER_BATCH = 200
 

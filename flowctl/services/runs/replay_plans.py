@@ -20,7 +20,11 @@ from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.replay_plans import ReplayPlan, Skip, repeat_id
 from flowctl.model.networks.flow import Processor, Track
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services.calls import (
+from flowctl.services.control import Control
+from flowctl.services.object_names import scope
+from flowctl.services.runs.replay_effects import Followers, JoinEffects, RunBatch, read_runs
+from flowctl.state.calls.settlements import Repair, Settlement
+lazy from flowctl.services.calls import (
     earlier_replays,
     handled_failures,
     letter_lookup,
@@ -30,11 +34,7 @@ from flowctl.services.calls import (
     reported_failures,
     retry_checks,
 )
-from flowctl.services.control import Control
-from flowctl.services.object_names import scope
-from flowctl.services.records import call_descent, call_pages, call_selectors
-from flowctl.services.runs.replay_effects import Followers, JoinEffects, RunBatch, read_runs
-from flowctl.state.calls.settlements import Repair, Settlement
+lazy from flowctl.services.records import call_descent, call_pages, call_selectors
 
 MOST_CALLS = 100_000
 """Calls that one plan may select."""

@@ -18,9 +18,9 @@ from flowctl.model.calls.tag_requests import TagAction, TagRequest, TagRule
 from flowctl.model.calls.tags import Match, input_rows
 from flowctl.services.calls.cancellations import CONFIRM_TIMEOUT
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog
-from flowctl.services.records import tags
-from flowctl.services.runs import queued_item_tags, tagged_cancellations, tagged_deletions
+lazy from flowctl.services.queues import backlog
+lazy from flowctl.services.records import tags
+lazy from flowctl.services.runs import queued_item_tags, tagged_cancellations, tagged_deletions
 
 log = logging.getLogger(__name__)
 

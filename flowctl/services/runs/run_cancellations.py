@@ -12,11 +12,11 @@ from flowctl.errors import FlowError, NotFound, Unavailable
 from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.ids import CallId
-from flowctl.planning import tagged_calls
-from flowctl.services.calls import calls, cancellations, run_states
 from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.control import Control
-from flowctl.services.runs import removed_failures
+lazy from flowctl.planning import tagged_calls
+lazy from flowctl.services.calls import calls, cancellations, run_states
+lazy from flowctl.services.runs import removed_failures
 
 
 def cancel_run(control: Control, name: str) -> Cancelled:

@@ -29,12 +29,12 @@ from flowctl.model.cuts import Cut, at_limit
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.listed_runs import ListedRun
 from flowctl.model.summaries import RunRow
-from flowctl.services.calls import earlier_replays, failed_calls, run_summaries
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
-from flowctl.services.records import call_pages, events, tags
-from flowctl.services.runs import queued_runs, run_waits, unstarted_runs
+lazy from flowctl.services.calls import earlier_replays, failed_calls, run_summaries
+lazy from flowctl.services.networks import sockets
+lazy from flowctl.services.records import call_pages, events, tags
+lazy from flowctl.services.runs import queued_runs, run_waits, unstarted_runs
 
 MOST_APPROVALS = 100
 """The most approvals that the row of a run names."""

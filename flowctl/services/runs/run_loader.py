@@ -22,11 +22,11 @@ from flowctl.model.calls.run_nodes import PAGE, RunRecords, Tally
 from flowctl.model.calls.run_periods import LEAST_DELAY
 from flowctl.model.calls.runs import RunState, RunStatus, SentCall
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services.calls import calls, run_summaries
 from flowctl.services.control import Control
 from flowctl.services.runs.queued_steps import QueuedSteps, TaskDefinitions
-from flowctl.services.waits import waits
 from flowctl.state.calls.run_branches import QueuedChildren
+lazy from flowctl.services.calls import calls, run_summaries
+lazy from flowctl.services.waits import waits
 
 WHOLE = 1000
 """The calls of the largest run that is loaded whole."""

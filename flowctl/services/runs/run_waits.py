@@ -14,10 +14,10 @@ from flowctl.model.calls.wait_reasons import WAIT_REASONS, WaitKind
 from flowctl.model.calls.waits import FOR_A_TURN
 from flowctl.model.ids import RunId
 from flowctl.services.control import Control
-from flowctl.services.networks import task_names
-from flowctl.services.queues import stored_calls
-from flowctl.services.runs import found_runs
-from flowctl.services.waits import waits
+lazy from flowctl.services.networks import task_names
+lazy from flowctl.services.queues import stored_calls
+lazy from flowctl.services.runs import found_runs
+lazy from flowctl.services.waits import waits
 
 STATUSES = {
     **{reason.kind: (status,) for status, reason in WAIT_REASONS.items()},

@@ -12,10 +12,10 @@ from flowctl.model.calls.tag_requests import TagAction, TagRequest, check_select
 from flowctl.model.calls.tags import Selector
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import new_id
-from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.services.records import send_warnings
+lazy from flowctl.services import change_log
+lazy from flowctl.services.records import send_warnings
 
 
 def store(

@@ -25,12 +25,12 @@ from flowctl.model.calls.tag_requests import TagAction, TagRequest, check_select
 from flowctl.model.calls.tags import Selector
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.planning import tagged_calls
-from flowctl.services.calls import calls, cancellations, failed_calls
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog, stored_calls
-from flowctl.services.records import call_descent, call_selectors, send_warnings, tags
-from flowctl.services.runs import (
+lazy from flowctl.planning import tagged_calls
+lazy from flowctl.services.calls import calls, cancellations, failed_calls
+lazy from flowctl.services.queues import backlog, stored_calls
+lazy from flowctl.services.records import call_descent, call_selectors, send_warnings, tags
+lazy from flowctl.services.runs import (
     later_steps,
     queued_item_tags,
     removed_failures,

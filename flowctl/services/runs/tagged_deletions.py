@@ -26,23 +26,23 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.ids import RunId
 from flowctl.model.networks.stored_schedules import ScheduleFilter
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.planning import passed_tags, tagged_calls
 from flowctl.portable.tasks.runs import DeletedCalls
-from flowctl.services import change_log
-from flowctl.services.calls import retry_checks
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
-from flowctl.services.queues import backlog, stored_calls
-from flowctl.services.records import call_changes, call_descent, send_warnings, tags
-from flowctl.services.runs import (
+lazy from flowctl.planning import passed_tags, tagged_calls
+lazy from flowctl.services import change_log
+lazy from flowctl.services.calls import retry_checks
+lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.queues import backlog, stored_calls
+lazy from flowctl.services.records import call_changes, call_descent, send_warnings, tags
+lazy from flowctl.services.runs import (
     queued_item_tags,
     related_calls,
     removed_failures,
     tag_requests,
     unstarted_runs,
 )
-from flowctl.services.values import collection
+lazy from flowctl.services.values import collection
 
 SETTLING_TIMEOUT = 5.0
 """Seconds for which a deletion waits for the last calls of the runs that were just cancelled."""

@@ -26,12 +26,12 @@ from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.releases import ReleaseMark
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services.calls import calls, queued, run_states
 from flowctl.services.control import Control
-from flowctl.services.records import separate_runs, tags
 from flowctl.services.runs.queued_steps import TaskDefinitions
 from flowctl.services.runs.run_loader import Page, RunLoader, keeping_time
-from flowctl.services.waits import waits
+lazy from flowctl.services.calls import calls, queued, run_states
+lazy from flowctl.services.records import separate_runs, tags
+lazy from flowctl.services.waits import waits
 
 MOST_MATCHES = 200
 _MOST_DESCENTS = 16

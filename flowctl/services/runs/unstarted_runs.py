@@ -13,7 +13,7 @@ from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
 from flowctl.model.calls.tags import Match
 from flowctl.model.ids import CallId, RunId
 from flowctl.services.control import Control
-from flowctl.services.runs import found_runs
+lazy from flowctl.services.runs import found_runs
 
 
 class UnstartedRun(Struct, frozen=True, gc=False):

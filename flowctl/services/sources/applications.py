@@ -19,7 +19,6 @@ from typing import Any
 from msgspec.structs import replace
 
 from flowctl.base.system.file_names import slashed
-from flowctl.base.text import texts
 from flowctl.base.text.formatting import first_of, printable
 from flowctl.errors import FlowError, InvalidInput, Refused
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source
@@ -30,13 +29,6 @@ from flowctl.recipe.dependencies.detect import optional_parts, read_dependencies
 from flowctl.recipe.load.applications import Application
 from flowctl.recipe.load.dump import recipe_values
 from flowctl.recipe.load.validate import from_values
-from flowctl.services.sources import (
-    celery_plans,
-    env_files,
-    installed_versions,
-    shell_variables,
-    variable_scan,
-)
 from flowctl.services.sources.application_hosts import Hosts
 from flowctl.services.sources.application_networks import NetworkChoice
 from flowctl.services.sources.copy_differences import CopyDifferences, source_line
@@ -45,6 +37,14 @@ from flowctl.services.sources.probes import Description, HomeImport, Report, pro
 from flowctl.services.sources.project_files import file_statuses
 from flowctl.services.sources.trial_imports import Trial, try_upload
 from flowctl.services.sources.upload_warnings import upload_warnings
+lazy from flowctl.base.text import texts
+lazy from flowctl.services.sources import (
+    celery_plans,
+    env_files,
+    installed_versions,
+    shell_variables,
+    variable_scan,
+)
 
 MOST_BY_CORES = 8
 """The default concurrency on large machines, where one per core would take all of the slots."""

@@ -13,7 +13,6 @@ from functools import cache
 from itertools import islice
 from typing import NamedTuple
 
-from flowctl.base.text import texts
 from flowctl.errors import Denied, InvalidInput, NotFound, NotText
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks import snapshots
@@ -21,6 +20,7 @@ from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
 from flowctl.model.networks.snapshots import Blobs, CodeChange, StoredFile
 from flowctl.recipe.changes.diff import Action
 from flowctl.services.control import Control
+lazy from flowctl.base.text import texts
 
 _MOST_FILES = 200
 """Files whose lines are compared; further ones are only named."""

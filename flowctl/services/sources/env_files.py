@@ -19,15 +19,18 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from msgspec.structs import replace
+lazy from dotenv.parser import parse_stream
 
 from flowctl.base.system import ssh_calls
-from flowctl.base.text import texts
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import InvalidInput, Refused, TooLarge
 from flowctl.model.addresses import address_of
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.secret import MAX_SIZE, MIN_LENGTH, EnvFile
 from flowctl.services.control import Control
+lazy from flowctl.base.text import texts
+lazy from flowctl.recipe.dependencies import unused_settings
+lazy from flowctl.services.access import secret_values
 
 SHELL = "variables of the shell"
 """What plans name instead of a file."""
@@ -99,8 +102,6 @@ class EnvFiles:
     def store(self, control: Control) -> None:
         """Set the secrets, in the transaction that applies the plan."""
         for name, (value, fingerprint) in self.changed.items():
-            from flowctl.services.access import secret_values  # loads `cryptography`
-
             secret_values.set_value(control, address_of(self.spec.name, name), value, fingerprint)
 
 
@@ -244,8 +245,6 @@ def _unused_by_builds(spec: NetworkSpec, read: Mapping[str, Mapping[str, str]]) 
         names = {name for file in processor.env_file for name in read.get(file.secret, ())}
         has_packages = processor.requirements or processor.source.dependencies
         if names and has_packages and not processor.interpreter:
-            from flowctl.recipe.dependencies import unused_settings  # loads `packaging`
-
             yield from unused_settings.of_variables(processor.name, sorted(names))
 
 
@@ -361,8 +360,6 @@ def parse(
 
 def _entries(text: str, source: str) -> Iterator[tuple[int, str, str | None, bool]]:
     """Yield the line, name and value of each variable, and whether it is in single quotes."""
-    from dotenv.parser import parse_stream
-
     for name, value, (written, start), is_invalid in parse_stream(io.StringIO(text, newline=None)):
         line = start + written.count("\n", 0, len(written) - len(written.lstrip()))
         if is_invalid or "\0" in written or (name and not _NAME.fullmatch(name)):

@@ -11,7 +11,6 @@ from shutil import rmtree
 from tempfile import mkdtemp
 from weakref import finalize
 
-from flowctl.base.text import texts
 from flowctl.errors import InvalidInput, NotFound, NotText, Refused
 from flowctl.model.networks.flow import Source
 from flowctl.model.networks.naming import nearest
@@ -22,6 +21,7 @@ from flowctl.recipe.syntax.safe_arguments import (
     inner_path_problem,
 )
 from flowctl.recipe.syntax.scalars import is_identifier
+lazy from flowctl.base.text import texts
 
 _TIMEOUT = 10.0
 _FETCH_TIMEOUT = 120.0

@@ -15,9 +15,9 @@ from typing import NamedTuple
 from pathspec import GitIgnoreSpec
 
 from flowctl.base.system import file_names
-from flowctl.base.text import texts
 from flowctl.errors import NotText
 from flowctl.services.sources.git_code import git_environment
+lazy from flowctl.base.text import texts
 
 _TIMEOUT = 60.0
 _END = "\0"

@@ -12,8 +12,9 @@ from flowctl.errors import Denied, Refused
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import NetworkSpec, Processor, Source
 from flowctl.recipe.changes.diff import diff
-from flowctl.services import change_log
 from flowctl.services.control import Control
+lazy from flowctl.services import change_log
+lazy from flowctl.services.sources.planned_code import Origin, PlannedCode
 
 
 def restart_with_latest[T](
@@ -40,8 +41,6 @@ def restart_with_latest[T](
 
 
 def _latest(control: Control, processors: Sequence[Processor]) -> list[tuple[Processor, Source]]:
-    from flowctl.services.sources.planned_code import Origin, PlannedCode
-
     try:
         control.may_write(Right.DEVELOP, processors[0].network)
     except Denied:

@@ -11,9 +11,9 @@ from typing import NamedTuple
 from flowctl.errors import FlowError
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.secret import EnvFile
-from flowctl.services.sources import env_files
 from flowctl.services.sources.copy_differences import CopyDifferences
 from flowctl.services.sources.probes import HomeImport
+lazy from flowctl.services.sources import env_files
 
 
 class LoadedDotenv(NamedTuple):

@@ -21,11 +21,12 @@ from flowctl.errors import InvalidInput, Refused
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source, SourceKind
 from flowctl.model.networks.source import is_commit, remote_ref
 from flowctl.recipe.load.tasks import Read, text_of
-from flowctl.recipe.syntax import requirements
 from flowctl.recipe.syntax.imports import foreign_packages
 from flowctl.services.control import Control
 from flowctl.services.sources.git_code import Repository, remote_commits
 from flowctl.services.sources.project_code import ProjectCode, planned_python
+lazy from flowctl.recipe.dependencies import detect, unused_settings
+lazy from flowctl.recipe.syntax import requirements
 
 _MOVING = re.compile(r"(?:^|[\s@])git\+(?!\S+@[0-9a-f]{7,40}\b)")
 """A requirement from git that names no commit."""
@@ -198,7 +199,6 @@ class PlannedCode:
     def _check_dependencies(self, spec: ProcessorSpec, repository: Repository) -> None:
         if not spec.source.dependencies:
             return
-        from flowctl.recipe.dependencies import detect  # loads `packaging`
 
         read = cache(repository.file_text)
         listed = detect.read_dependencies(spec.source, read, planned_python(spec))
@@ -253,8 +253,6 @@ class PlannedCode:
 
     def _check_packages(self, spec: ProcessorSpec) -> None:
         if spec.env and (spec.requirements or spec.source.dependencies) and not spec.interpreter:
-            from flowctl.recipe.dependencies import unused_settings  # loads `packaging`
-
             self.warnings += unused_settings.of_variables(spec.name, spec.env)
         for text in requirements.packages(spec.requirements):
             local = requirements.local_package(text)

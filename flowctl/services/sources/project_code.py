@@ -19,7 +19,6 @@ from msgspec.structs import replace
 
 from flowctl.base.system import ssh_calls
 from flowctl.base.system.file_names import slashed
-from flowctl.base.text import texts
 from flowctl.base.text.formatting import first_of, printable
 from flowctl.errors import Denied, FlowError, InvalidInput, NotFound, NotText, Refused
 from flowctl.model.networks import snapshots
@@ -30,7 +29,10 @@ from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load.tasks import module_files, text_of
 from flowctl.recipe.syntax.imports import foreign_packages
 from flowctl.services.control import Control
-from flowctl.services.sources import variable_scan
+lazy from flowctl.base.text import texts
+lazy from flowctl.recipe.dependencies import detect, pyproject
+lazy from flowctl.services.sources import installed_versions, lock_checks, variable_scan
+lazy from flowctl.services.sources.project_files import read_project
 
 if TYPE_CHECKING:
     from flowctl.recipe.dependencies.collected import Dependencies
@@ -122,7 +124,6 @@ class ProjectCode:
 
         The interpreter of an agent may select other packages.
         """
-        from flowctl.recipe.dependencies import detect, pyproject  # loads `packaging`
 
         def read(path: str) -> str | None:
             content = self.content(spec.source.snapshot, path)
@@ -155,8 +156,6 @@ class ProjectCode:
 
     def _check_lock(self, listed: Dependencies, project: str, snapshot: str) -> None:
         """Ask the tool of a project about its lock file, if the directory is on this machine."""
-        from flowctl.services.sources import lock_checks  # loads `packaging`
-
         if (project, snapshot) in self._local_projects:
             self._warn(list(lock_checks.warnings(listed, project, snapshot)))
 
@@ -257,8 +256,6 @@ class ProjectCode:
         return upload.snapshot
 
     def _read_directory(self, folder: str, exclude: tuple[str, ...]) -> Upload:
-        from flowctl.services.sources.project_files import read_project  # loads `pathspec`
-
         if self._control.is_remote:
             raise Refused(
                 "a project cannot be uploaded from this cockpit", remedy="use flowctl apply"
@@ -381,8 +378,6 @@ def _outermost_missing(file: str, uploaded: Collection[str]) -> str:
 
 def _version_warnings(spec: ProcessorSpec, listed: Dependencies, *, is_new: bool) -> Iterator[str]:
     """Compare the versions of the tasks with those here, if the code also runs here."""
-    from flowctl.services.sources import installed_versions  # loads `packaging`
-
     if listed.file and (spec.source.application or _is_loaded(spec.source)):
         here = installed_versions.installed_here()
         yield from installed_versions.differences(listed, here)

@@ -12,13 +12,13 @@ from pathlib import Path
 
 from flowctl.base.system import file_names
 from flowctl.base.system.files import write_project_file
-from flowctl.base.text import lfs_pointers
 from flowctl.base.text.formatting import first_of, size
 from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.snapshots import MAX_FILES, MAX_SIZE, FileKind, Upload
 from flowctl.services.sources.git_index import GitIndex
 from flowctl.services.sources.ignored_files import Ignored, rules_of, verdict
+lazy from flowctl.base.text import lfs_pointers
 
 _NEVER = frozenset(
     {".git", ".hg", ".svn", "__pycache__", ".mypy_cache", ".pytest_cache", ".ruff_cache"}

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from flowctl.base.text.formatting import first_of, printable
 from flowctl.model.networks.source import Source
-from flowctl.services.sources import variable_scan
 from flowctl.services.sources.copy_differences import CopyDifferences, source_line
 from flowctl.services.sources.loaded_dotenv import LoadedDotenv
 from flowctl.services.sources.probes import HomeImport
 from flowctl.services.sources.trial_imports import Trial
+lazy from flowctl.services.sources import variable_scan
 
 
 def upload_warnings(

@@ -7,9 +7,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from flowctl.base.text import texts
 from flowctl.errors import FlowError
 from flowctl.recipe.syntax.requirements import relative_path
+lazy from flowctl.base.text import texts
+lazy from flowctl.recipe.dependencies.detect import is_workspace_of
 
 
 def upload_workspace(processor: dict[str, Any], project: Path) -> None:
@@ -34,8 +35,6 @@ def _workspace_around(project: Path) -> Path:
     for top in project.parents:
         with suppress(OSError, FlowError):
             if (file := top / "pyproject.toml").is_file():
-                from flowctl.recipe.dependencies.detect import is_workspace_of  # loads `packaging`
-
                 is_member = is_workspace_of(texts.read(file), project.relative_to(top).as_posix())
                 return top if is_member else project
     return project

@@ -5,6 +5,9 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from typing import Any
 
+lazy import boto3
+lazy from botocore.config import Config
+
 from flowctl.errors import Misconfigured
 
 VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
@@ -67,14 +70,10 @@ def configured_options(url: str, options: Mapping[str, str]) -> dict[str, str]:
 
 
 def _session(credentials: str) -> Any:
-    import boto3
-
     return boto3.Session(*credentials.split(":", 1)) if credentials else boto3.Session()
 
 
 def _client(session: Any, options: Mapping[str, str], **settings: bool) -> Any:
-    from botocore.config import Config
-
     return session.client(
         "s3",
         endpoint_url=options.get("endpoint"),

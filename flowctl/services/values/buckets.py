@@ -12,12 +12,16 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
+lazy from boto3.exceptions import Boto3Error
+lazy from boto3.s3.transfer import TransferConfig
+lazy from botocore.exceptions import BotoCoreError, ClientError
+
 from flowctl.errors import InvalidInput, Misconfigured, Refused
 from flowctl.model.cluster.stored_values import CHUNK, StoredValue
 from flowctl.portable.formats.references import new_value_id
 from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import Control
-from flowctl.services.values import bucket_clients
+lazy from flowctl.services.values import bucket_clients
 
 _OPTIONS = ("endpoint", "region")
 _FULL = ("StorageFull", "QuotaExceeded", "InsufficientStorage", "quota exceeded")
@@ -57,8 +61,6 @@ class Bucket:
     """One object for each value; large ones are transferred in parts."""
 
     def __init__(self, url: str, client: Any, *, has_host_credentials: bool) -> None:
-        from boto3.s3.transfer import TransferConfig
-
         self._url = url
         self._client = client
         self._has_host_credentials = has_host_credentials
@@ -158,9 +160,6 @@ class Bucket:
 
     @contextmanager
     def _as_os_error(self) -> Iterator[None]:
-        from boto3.exceptions import Boto3Error
-        from botocore.exceptions import BotoCoreError, ClientError
-
         try:
             yield
         # botocore raises RuntimeError if renewed credentials have expired, too.

@@ -19,9 +19,9 @@ from flowctl.model.cluster.access import DAEMONS, Right
 from flowctl.model.cluster.stored_values import DATABASE, StoredValue
 from flowctl.portable.formats.references import ids_in
 from flowctl.services.control import Control
-from flowctl.services.queues import queues
 from flowctl.services.values.stores import ValueStore, open_value_store
 from flowctl.services.values.transfers import RENEWAL, delete_expired
+lazy from flowctl.services.queues import queues
 
 LEAST_AGE = 2.5 * RENEWAL
 """Seconds between the two searches that precede a deletion at least."""

@@ -17,10 +17,10 @@ from flowctl.model.cluster.stored_values import (
 )
 from flowctl.model.networks.secret import Secret
 from flowctl.portable.formats.references import new_value_id
-from flowctl.services import change_log
-from flowctl.services.access import secret_values
 from flowctl.services.control import Control
-from flowctl.services.values import bucket_clients, buckets, stores
+lazy from flowctl.services import change_log
+lazy from flowctl.services.access import secret_values
+lazy from flowctl.services.values import bucket_clients, buckets, stores
 
 
 class ChosenStore(NamedTuple):

@@ -32,8 +32,8 @@ from flowctl.portable.formats.value_files import FETCHED, ValueReader, ValueWrit
 from flowctl.portable.formats.value_formats import FORMATS
 from flowctl.services.control import Control
 from flowctl.services.outages import needing_database
-from flowctl.services.values import transfers
 from flowctl.services.values.stores import current_store, open_value_store
+lazy from flowctl.services.values import transfers
 
 _encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 

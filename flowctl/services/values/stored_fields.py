@@ -16,7 +16,7 @@ from flowctl.model.calls.field_paths import Scalar, StoredField, read_field, unr
 from flowctl.model.calls.messages import Payload
 from flowctl.model.networks.flow import Socket
 from flowctl.services.control import Control
-from flowctl.services.values import transfers
+lazy from flowctl.services.values import transfers
 
 _DEEPEST = 16
 """Stored values that contain each other."""

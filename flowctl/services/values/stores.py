@@ -21,6 +21,7 @@ from flowctl.base.system.files import set_mode, sync_file, sync_folder
 from flowctl.errors import Misconfigured, StateUnavailable, Unavailable
 from flowctl.model.cluster.stored_values import CHUNK, DATABASE, DEFAULT, HOME, StoredValue
 from flowctl.services.control import Control
+lazy from flowctl.services.values.buckets import open_bucket
 
 SIGN = ".flowctl-values"
 """A file in a configured directory; without it, the directory is not mounted on this host."""
@@ -152,9 +153,7 @@ def open_value_store(control: Control, url: str) -> ValueStore:
         control.store.values.home.mkdir(mode=0o700, exist_ok=True)
         return Directory(control.store.values.home)
     if url.startswith("s3://"):
-        from flowctl.services.values import buckets
-
-        return buckets.open_bucket(control, url)
+        return open_bucket(control, url)
     if not os.path.exists(Path(url, SIGN)):  # noqa: PTH110 - also without the permission to look
         raise Misconfigured(
             f"the value store {url} is not available on this host",

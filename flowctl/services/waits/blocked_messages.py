@@ -10,11 +10,11 @@ from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.naming import with_queue
 from flowctl.model.summaries import QueueRow
-from flowctl.planning import findings, socket_state
-from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog, queues
 from flowctl.services.queues.orphaned_queues import LEFT
+lazy from flowctl.planning import findings, socket_state
+lazy from flowctl.services.cluster import health
+lazy from flowctl.services.queues import backlog, queues
 
 _ORPHAN = "its socket or plug was removed"
 

@@ -31,8 +31,8 @@ from flowctl.model.networks.flow import Socket, join_text
 from flowctl.model.networks.naming import nearest
 from flowctl.model.summaries import JoinRow
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
+lazy from flowctl.services.networks import sockets
 
 MOST_PILES = 1000
 """Arguments with waiting values, of all joins in a listing."""

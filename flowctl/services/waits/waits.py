@@ -36,12 +36,12 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import JoinMode, Plug, Socket
 from flowctl.model.networks.naming import with_queue
 from flowctl.model.states import CallStatus
-from flowctl.planning import socket_state
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets as socket_records
 from flowctl.services.object_names import scope
-from flowctl.services.queues import stored_calls
-from flowctl.services.waits import joins
+lazy from flowctl.planning import socket_state
+lazy from flowctl.services.networks import sockets as socket_records
+lazy from flowctl.services.queues import stored_calls
+lazy from flowctl.services.waits import joins
 
 GROUPS = 5
 """Partitions or joins of each wait in a listing."""

@@ -24,12 +24,12 @@ from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.cluster.access import DAEMONS, LIMITED, RIGHTS, Role
 from flowctl.model.cluster.rollouts import CODE_FIELDS
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
-from flowctl.state.accounts import account_triggers
 from flowctl.state.accounts.account_rules import RULES, payloads_of
-from flowctl.state.db import account_payloads, copy_erasure
 from flowctl.state.db.account_conditions import NOT_OF_DELETED
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import PROJECT_PATH
+lazy from flowctl.state.accounts import account_triggers
+lazy from flowctl.state.db import account_payloads, copy_erasure
 
 LOCK = "LOCK TABLE account IN SHARE ROW EXCLUSIVE MODE;"
 """Postgres does not wait for a concurrent GRANT on the same object, but fails."""

@@ -9,9 +9,10 @@ from flowctl.base import decoding
 from flowctl.base.text.environments import covers, is_pattern
 from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
 from flowctl.model.cluster.access import Account, Right, Role, Token
-from flowctl.state.db import rows, tables
 from flowctl.state.db.database import Repository, reading, representable, writing
 from flowctl.state.db.stored_forms import moment, read_json
+lazy from flowctl.state.accounts import account_sql
+lazy from flowctl.state.db import rows, tables
 
 LONGEST_NAME = 63
 """Bytes in the name of a role."""
@@ -113,8 +114,6 @@ class Accounts(Repository):
         Raises:
             Refused: the rules in the database are those of another version.
         """
-        from flowctl.state.accounts import account_sql
-
         self.database.execute(f"SET LOCAL lock_timeout = '25s'; {account_sql.LOCK}")
         if not account_sql.is_current(self.database):
             raise Refused(
@@ -164,9 +163,6 @@ class Accounts(Repository):
             InvalidInput: the server does not accept the name.
             Refused: the database has no accounts, or its owner may not create roles.
         """
-        # Imported late: it is large, and every change reads the present account from this module.
-        from flowctl.state.accounts import account_sql
-
         if not self._is_served:
             raise Refused(
                 f"{self.database.driver.location} has no accounts: "

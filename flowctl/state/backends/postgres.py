@@ -14,6 +14,8 @@ from math import ceil
 from typing import Any
 
 import msgspec
+lazy import peewee
+lazy from psycopg2.extensions import encrypt_password, parse_dsn
 
 from flowctl.base.clock import SystemClock, until_deadline
 from flowctl.base.config.passwords import Candidates
@@ -28,7 +30,6 @@ from flowctl.errors import (
     StateMissing,
     StateUnavailable,
 )
-from flowctl.state.accounts import account_errors
 from flowctl.state.backends.connections import (
     TOO_MANY,
     TOO_MANY_REMEDY,
@@ -47,6 +48,8 @@ from flowctl.state.db.drivers import (
     json_rows,
 )
 from flowctl.state.db.postgres_deletion import deletion
+lazy from flowctl.state.accounts import account_errors
+lazy from flowctl.state.backends.silent_hosts import find_silent
 
 _TIMEOUT_MS = int(DATABASE_TIMEOUT * 1000)
 _LIMITS = (
@@ -205,8 +208,6 @@ class PostgresDriver(Driver):
             self._dsn["application_name"] = f"{self._dsn['application_name'][:50]}{WORKER}"
 
     def _options(self, url: str) -> dict[str, Any]:
-        from psycopg2.extensions import parse_dsn
-
         try:
             return _CONNECTION | _select_primary(parse_dsn(url))
         except self.errors as error:
@@ -214,7 +215,6 @@ class PostgresDriver(Driver):
 
     def compiler(self, run: Callable[..., Any]) -> Any:
         """Return the peewee database that writes SQL of this dialect and executes by `run`."""
-        import peewee
 
         class Compiler(peewee.PostgresqlDatabase):
             def execute_sql(self, sql: str, params: Any = None) -> Any:
@@ -241,7 +241,6 @@ class PostgresDriver(Driver):
         servers = _servers(self._dsn)
         if len(servers) < 2 or "hostaddr" in self._dsn:
             return {}
-        from flowctl.state.backends.silent_hosts import find_silent
 
         silent = find_silent([server for server in servers if not server[0].startswith(("/", "@"))])
         if len(silent) == len(servers) and self._dsn["connect_timeout"] == str(CONNECTING):
@@ -530,8 +529,6 @@ class PostgresDriver(Driver):
 
     def verifier(self, cursor: Any, name: str, password: str) -> str:
         """Return a SCRAM verifier, so that the server and its log never see the password."""
-        from psycopg2.extensions import encrypt_password
-
         return str(encrypt_password(password, name, cursor.connection, "scram-sha-256"))
 
     def describe(self, cursor: Any, *, is_thorough: bool) -> str:

@@ -20,7 +20,6 @@ from flowctl.model.cluster.stored_values import DATABASE, StoredValue
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.backup import restored_roles, restoring
 from flowctl.state.backup.dump_format import FORMAT, DumpReader, End, Header, TableHeader
-from flowctl.state.db import catalogue
 from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Repository, reading, writing
@@ -33,6 +32,7 @@ from flowctl.state.db.value_tables import StoredValueRow, ValueChunkRow
 from flowctl.state.requests.message_spool import COLUMNS, MessageSpool
 from flowctl.state.requests.sent_messages import TABLE as SENT
 from flowctl.state.schema import Schema, required_version
+lazy from flowctl.state.db import catalogue
 
 _PAGE = 1000
 """Rows that are written together."""

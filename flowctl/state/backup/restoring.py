@@ -13,13 +13,13 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.states import ACTIVE
 from flowctl.state.calls.call_starts import mark_recovered
 from flowctl.state.calls.outbox import put_timers, timers_of
-from flowctl.state.db import catalogue
 from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import delete, insert, select, update
 from flowctl.state.db.table_life import Backup
 from flowctl.state.db.tables import CounterRow, table_name
 from flowctl.state.db.traffic_tables import LeaseRow, OutboxRow
+lazy from flowctl.state.db import catalogue
 
 _REVISION = CounterRow.name == "revision"
 _LEADER = LeaseRow.name == "leader"

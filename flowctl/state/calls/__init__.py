@@ -1,5 +1,1 @@
 """Calls: their records, the commit of outcomes, the outbox, timers, joins and canvases."""
-
-from flowctl.base.lazy_modules import load_on_first_use
-
-load_on_first_use(__name__)

@@ -27,7 +27,6 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.tags import Selector
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.state.calls import event_matching
 from flowctl.state.calls.call_rows import OUTCOME, WITH_INPUT, call_row
 from flowctl.state.calls.held_calls import (
     IS_OPEN,
@@ -51,6 +50,7 @@ from flowctl.state.db.traffic_tables import (
     TimerRow,
 )
 from flowctl.state.records.tags import runs_tagged
+lazy from flowctl.state.calls import event_matching
 
 MOST_RELEASED = 500
 """Calls that one transaction releases."""

@@ -16,7 +16,7 @@ from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import select
 from flowctl.state.db.traffic_tables import CallRow
-from flowctl.state.networks import flow_queries
+lazy from flowctl.state.networks import flow_queries
 
 
 class Record(NamedTuple):

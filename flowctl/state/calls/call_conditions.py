@@ -12,7 +12,6 @@ from peewee import SQL, Case, fn
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.state.calls import previous_release
 from flowctl.state.db.caught_calls import has_caught_failure
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import among, within
@@ -25,6 +24,7 @@ from flowctl.state.db.traffic_tables import (
 )
 from flowctl.state.networks.name_changes import calls_under_all_names
 from flowctl.state.records.tags import calls_tagged
+lazy from flowctl.state.calls import previous_release
 
 _COUNTS_ELSEWHERE = SQL(FAILS_WITH_STEP) | has_caught_failure()
 """The call has failed, but its step or its composition decides whether the run has."""

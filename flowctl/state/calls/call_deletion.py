@@ -18,14 +18,14 @@ from flowctl.state.calls.left_values import delete_values
 from flowctl.state.calls.reused_keys import forget_inputs
 from flowctl.state.calls.run_rows import forget_calls
 from flowctl.state.calls.streams import shorten
-from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.bulk_sql import non_empty
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.rows import among, delete, within
 from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, EventRow
-from flowctl.state.networks import canvas_deletion
 from flowctl.state.records.retention import Period
 from flowctl.state.records.tags import forget_tags
+lazy from flowctl.state.db import catalogue, table_life
+lazy from flowctl.state.networks import canvas_deletion
 
 CHUNK = 1000
 """Calls that one transaction deletes; on SQLite, all other writers wait for it."""

@@ -28,7 +28,6 @@ from flowctl.model.ids import CallId, RunId, suggest_id
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.portable.formats.references import MARK
-from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE, conditions_of
 from flowctl.state.calls.call_deletion import CallDeletion
 from flowctl.state.calls.call_rows import LISTED_FIELDS, list_calls, listed_call
@@ -46,6 +45,7 @@ from flowctl.state.db.traffic_tables import (
     ResultRow,
 )
 from flowctl.state.records.retention import awaits_dropped_steps, expired_calls
+lazy from flowctl.state.calls import previous_release
 
 _NEVER = 2**62
 """Greater than every timestamp."""

@@ -41,7 +41,6 @@ from flowctl.model.calls.tickets import Tickets
 from flowctl.model.ids import CallId, RunId, alone, in_network
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
-from flowctl.state.calls import dropped
 from flowctl.state.calls.approvals import released_ids
 from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas_closing import Closing, close_for_handlers, has_succeeded
@@ -69,6 +68,8 @@ from flowctl.state.db.traffic_tables import (
 from flowctl.state.networks.call_ends import record_cancelled
 from flowctl.state.networks.collectors import read_collectors
 from flowctl.state.networks.removal import reopen_left_values
+lazy from flowctl.state.accounts.accounts import Accounts
+lazy from flowctl.state.calls import dropped
 
 _KEEPS_RESULT = "its composition keeps its result; any other calls are cancelled by a user"
 _CLEANS_UP_PATTERN = '%"cleans_up":true%'
@@ -150,8 +151,6 @@ class Cancels(Repository):
         Raises:
             Refused: a gather or join may wait, and this account cannot read the value.
         """
-        from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
-
         collectors = read_collectors(self.database, network_of(queue))
         if not collectors.reach(queue):
             return None
@@ -245,8 +244,6 @@ class Cancels(Repository):
         Raises:
             Refused: the run has handlers, and this account cannot read its waiting messages.
         """
-        from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
-
         database = self.database
         in_run = CallRow.run_id == run_id
         is_handler = CallRow.canvas.contains(HANDLER_MARK)

@@ -47,7 +47,6 @@ from flowctl.planning.canvas import (
     pointer_of,
 )
 from flowctl.planning.canvas_transaction import CanvasChanges, StepEnd
-from flowctl.state.calls import previous_release, returning_steps
 from flowctl.state.calls.call_rows import PROGRESS, error_of, write_calls
 from flowctl.state.calls.canvas_closing import ENDED_BY_BRANCH, REASONS, Closing
 from flowctl.state.calls.canvas_deadlines import server_offset
@@ -74,6 +73,7 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import delete, select, update
 from flowctl.state.db.traffic_tables import CallRow
+lazy from flowctl.state.calls import previous_release, returning_steps
 
 KEEP_ROW = "ON CONFLICT (id) DO NOTHING"
 _FINAL_FAILURES = (REJECTED, BY_USER.type)

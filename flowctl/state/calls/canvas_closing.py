@@ -17,7 +17,6 @@ from flowctl.model.calls.pointers import Path, Pointer, path_text, read_pointer
 from flowctl.model.ids import CallId, alone, steps_of, with_dropped_steps
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import at, last_positions, omitted_item, part_of
-from flowctl.state.calls import previous_release, returning_steps
 from flowctl.state.calls.canvas_rows import (
     AFTER_DEADLINE,
     CANCELLED,
@@ -33,6 +32,7 @@ from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.rows import bump_revision, select
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks.call_ends import record_cancelled
+lazy from flowctl.state.calls import previous_release, returning_steps
 
 ENDED_BY_BRANCH = Failure(
     type=BY_USER.type, message="another branch of its composition has failed or was cancelled"

@@ -26,7 +26,6 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import PlugKind
 from flowctl.model.states import CallStatus
-from flowctl.planning import composition_ends
 from flowctl.planning.canvas_transaction import CanvasChanges, PatternEnd, StepEnd
 from flowctl.planning.composition_ends import Exits
 from flowctl.state.calls.call_rows import FIRST, error_of, write_calls
@@ -40,9 +39,10 @@ from flowctl.state.db.fields import encode
 from flowctl.state.db.rows import select, update, write_events
 from flowctl.state.db.tables import CounterRow, PlugRow, ProcessorRow, SocketRow
 from flowctl.state.db.traffic_tables import CallRow
-from flowctl.state.networks import flow_queries, name_changes, network_links
 from flowctl.state.networks.call_ends import record_cancelled
 from flowctl.state.networks.collectors import read_collectors
+lazy from flowctl.planning import composition_ends
+lazy from flowctl.state.networks import flow_queries, name_changes, network_links
 
 
 class CanvasEnds:

@@ -18,7 +18,6 @@ from flowctl.model.calls.pointers import Path, Pointer, path_text, read_path, re
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import pointer_of
-from flowctl.state.calls import previous_release
 from flowctl.state.calls.canvas_closing import Closing, has_final_failure, omitting_canvas
 from flowctl.state.calls.canvas_deadlines import renew_deadlines
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, LockedCanvas
@@ -28,6 +27,7 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.rows import delete, select, update
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks.call_ends import record_reopened
+lazy from flowctl.state.calls import previous_release
 
 
 class CanvasFailures:

@@ -31,7 +31,7 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.deferred_writes import DeferredWrites
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import among, cached_sql, count, select, update
-from flowctl.state.networks import canvas_deletion
+lazy from flowctl.state.networks import canvas_deletion
 
 CANCELLED = "cancelled"
 """Why a canvas is closed: a user has cancelled it, or a step or canvas around it."""

@@ -27,7 +27,6 @@ from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.separate_runs import started_events
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.planning import canvas_links
 from flowctl.planning.canvas import calls_below_root
 from flowctl.state.calls.app_requests import write_requests
 from flowctl.state.calls.call_owners import end_claims, note_interruptions
@@ -60,6 +59,8 @@ from flowctl.state.db.traffic_tables import (
     CallOwnerRow,
     CallRow,
 )
+lazy from flowctl.planning import canvas_links
+lazy from flowctl.state.db.postgres_commit import SingleStatement
 
 MAX_ONE_STATEMENT = 1000
 """Maximum messages of a commit in one statement."""
@@ -86,8 +87,6 @@ class Recorder(Repository):
         self._canvas_cache = CanvasCache()
         self._single_statement = None
         if database.driver.has_procedures:
-            from flowctl.state.db.postgres_commit import SingleStatement
-
             self._single_statement = SingleStatement(database)
 
     def commit(self, batch: Sequence[Finished], *, sent: Sequence[Outgoing] = ()) -> Committed:

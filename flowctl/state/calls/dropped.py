@@ -24,6 +24,7 @@ from flowctl.state.db.fields import micros, moment
 from flowctl.state.db.rows import delete, select
 from flowctl.state.db.tables import NetworkRow
 from flowctl.state.db.traffic_tables import FAILS_WITH_STEP, DroppedRow
+lazy from flowctl.state.accounts.accounts import Accounts
 
 _DROPPED = "SELECT id, seq, at FROM dropped WHERE id = {0}"
 _ALL_DROPPED = "SELECT id, seq, at FROM dropped LIMIT {0}"
@@ -42,8 +43,6 @@ def drop(database: Database, keys: Sequence[str]) -> None:
     Nothing may be on record that assigns them to a network. So an account that is limited to
     networks writes a key for each of these, which applies to no other.
     """
-    from flowctl.state.accounts.accounts import Accounts  # only now: few workers need them
-
     networks = Accounts(database).limited_networks()
     written = [in_network(network, key) for key in keys for network in networks] or keys
     now = micros(database.clock.now())
@@ -217,8 +216,6 @@ def _inherited(call_id: str, parents: dict[str, str], flags: dict[str, bool]) ->
 
 
 def _is_caller(database: Database) -> bool:
-    from flowctl.state.accounts.accounts import Accounts  # only now: few workers need them
-
     account = Accounts(database).current()
     return account is not None and account.role is Role.CALLER
 

@@ -26,8 +26,8 @@ from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import select
 from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallRow
-from flowctl.state.networks import flow_queries
 from flowctl.state.records.retention import awaits_dropped_steps
+lazy from flowctl.state.networks import flow_queries
 
 _WITHOUT_RESULT = (CallStatus.FAILED, CallStatus.CANCELLED)
 

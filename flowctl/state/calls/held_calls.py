@@ -240,7 +240,9 @@ def _held_call(row: Row) -> HeldCall:
     if bare:
         message = Message.first(message, Value(b"", ""), SendOptions(run_id=bare[0]))
         message = structs.replace(message, attempt=bare[1])
-    return HeldCall(message=message, **values | {"reason": HoldReason(values["reason"])})
+
+    values["reason"] = HoldReason(values["reason"])
+    return HeldCall(message=message, **values)
 
 
 def lock_held(database: Database, sockets: Iterable[QueueName]) -> None:

@@ -40,7 +40,6 @@ from flowctl.model.calls.messages import UNKNOWN_TOTAL, Gather, Message, Outgoin
 from flowctl.model.calls.tickets import ABSENT, Reason, reason_of
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.state.calls import gathers
 from flowctl.state.calls.join_runs import write_across_runs
 from flowctl.state.calls.join_values import Contribution, find_answered, slot_of, take
 from flowctl.state.calls.outbox import load_unsent, put
@@ -58,6 +57,7 @@ from flowctl.state.db.traffic_tables import (
     SlotRow,
 )
 from flowctl.state.records.retention import has_unrecorded_call
+lazy from flowctl.state.calls import gathers
 
 JoinKey = tuple[QueueName, str]
 """Socket and key, which identify a join."""

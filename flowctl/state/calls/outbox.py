@@ -21,13 +21,13 @@ from flowctl.model.calls.commits import Claim, Finished
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.ids import CallId
-from flowctl.state.calls import call_owners, call_starts, run_rows, sent_calls
 from flowctl.state.db.bulk_sql import Row, delete_rows, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.drivers import Rows
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import cached_sql, select, server_time, write_events
 from flowctl.state.db.traffic_tables import CallOwnerRow, OutboxRow
+lazy from flowctl.state.calls import call_owners, call_starts, run_rows, sent_calls
 
 _COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")
 _MESSAGE = (OutboxRow.queue, OutboxRow.outgoing)

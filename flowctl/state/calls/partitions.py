@@ -42,7 +42,6 @@ from flowctl.planning.partitions import (
     interval,
     next_start,
 )
-from flowctl.state.calls import debouncing
 from flowctl.state.calls.commit import known_calls
 from flowctl.state.calls.held_calls import (
     ENDED,
@@ -72,6 +71,7 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import select, server_time
 from flowctl.state.db.traffic_tables import HeldCallRow
 from flowctl.state.networks.canvas_deletion import IS_KEPT
+lazy from flowctl.state.calls import debouncing
 
 Sockets = Mapping[QueueName, SocketSpec]
 """The sockets of one processor, by `network.processor.socket`."""

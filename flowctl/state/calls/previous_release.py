@@ -72,7 +72,7 @@ from flowctl.state.db.traffic_tables import (
     PreviousQueueRow,
     QueuedCallRow,
 )
-from flowctl.state.networks import flow_queries, name_changes
+lazy from flowctl.state.networks import flow_queries, name_changes
 
 NOT_RELAY = SQL(
     f"NOT (plug = '{RESULT_PLUG}' AND (status IN ('finished', 'superseded') OR {FAILS_WITH_STEP}))"

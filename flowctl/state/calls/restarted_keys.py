@@ -15,7 +15,6 @@ from typing import NamedTuple
 from flowctl.errors import Refused
 from flowctl.model.calls.tags import Tag
 from flowctl.model.ids import CallId, RunId, alone
-from flowctl.planning import passed_tags
 from flowctl.planning.tagged_calls import has_several_values
 from flowctl.state.calls.call_ancestry import Ancestry
 from flowctl.state.calls.call_rows import list_calls, lock_records
@@ -29,6 +28,7 @@ from flowctl.state.db.database import Repository, idempotent_writing, reading
 from flowctl.state.db.rows import bump_revision
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.records.tags import Tags
+lazy from flowctl.planning import passed_tags
 
 
 class RestartPlan(NamedTuple):

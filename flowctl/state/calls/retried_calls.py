@@ -21,7 +21,6 @@ from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas_transaction import StepEnd
-from flowctl.state.calls import outbox, previous_release
 from flowctl.state.calls.call_rows import lock_records
 from flowctl.state.calls.call_starts import clear_starts
 from flowctl.state.calls.canvas import Canvases
@@ -37,6 +36,7 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import select, write_events
 from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow
 from flowctl.state.networks.call_ends import record_cancelled, record_reopened
+lazy from flowctl.state.calls import outbox, previous_release
 
 _AWAITED = f"SELECT object, at FROM event WHERE object = {{0}} AND action = '{AWAITED}'"
 

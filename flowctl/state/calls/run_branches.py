@@ -15,7 +15,6 @@ from flowctl.model.calls.messages import OMITTED
 from flowctl.model.calls.runs import AlikeCalls, SentCall
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
-from flowctl.state.calls import previous_release
 from flowctl.state.calls.long_runs import find_long
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.caught_calls import has_caught_failure
@@ -26,6 +25,7 @@ from flowctl.state.db.traffic_tables import (
     CallRow,
     QueuedCallRow,
 )
+lazy from flowctl.state.calls import previous_release
 
 _OF_RUN = "SELECT id FROM call WHERE run_id = {0} LIMIT {1}"
 _UNFINISHED = f"SELECT id FROM call WHERE run_id = {{0}} AND {IS_UNFINISHED} AND "

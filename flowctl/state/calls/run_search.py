@@ -40,8 +40,8 @@ from flowctl.state.db.traffic_tables import (
     RunTagRow,
     TimerRow,
 )
-from flowctl.state.networks import name_changes
 from flowctl.state.records.tags import runs_tagged
+lazy from flowctl.state.networks import name_changes
 
 _RECORDED_AS = {
     RunStatus.RUNNING: (CallStatus.RUNNING,),

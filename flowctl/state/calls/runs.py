@@ -27,7 +27,6 @@ from flowctl.model.calls.wait_reasons import STATUS_OF_HELD
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.stored_schedules import id_in
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.state.calls import run_rows
 from flowctl.state.calls.dropped import find_cancelled_scopes, runs_before
 from flowctl.state.calls.kept_places import failed_before
 from flowctl.state.calls.previous_release import PreviousRuns
@@ -39,6 +38,7 @@ from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
     STEP_MARK,
 )
+lazy from flowctl.state.calls import run_rows
 
 _RunKeys = Sequence[tuple[str]]
 """IDs of runs, as the parameters of `look_up`."""

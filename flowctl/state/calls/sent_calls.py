@@ -18,7 +18,6 @@ from msgspec import structs
 
 from flowctl.base.text.approval_links import hide_links
 from flowctl.base.text.formatting import first_of
-from flowctl.model.calls import dropped_sends, keyed_inputs
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.cancellation_keys import Recipient
 from flowctl.model.calls.commits import Finished
@@ -26,13 +25,15 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.ids import CallId, descendant_id
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.entries import Entry, sends_id
-from flowctl.state.calls import reused_keys
 from flowctl.state.calls.call_rows import FIRST, write_calls
 from flowctl.state.db.bulk_sql import look_up, upsert
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import update, write_events
 from flowctl.state.db.traffic_tables import CallRow
+lazy from flowctl.model.calls import dropped_sends, keyed_inputs
+lazy from flowctl.state.calls import reused_keys
+lazy from flowctl.state.calls.restarted_keys import RestartedKeys
 
 SENT = "sent"
 """The action of the event that names the sender of a separate call."""
@@ -222,8 +223,6 @@ def _restart(
     database: Database, sender: Finished, latest: Mapping[CallId, CallId], delay: float
 ) -> dict[CallId, CallId]:
     """Return the new calls of the keys that start again; both are by the first IDs of the keys."""
-    from flowctl.state.calls.restarted_keys import RestartedKeys  # few workers need it
-
     restarts = RestartedKeys(database)
     planned = restarts.plan(list(latest.values()))
     if planned.warnings:

@@ -7,11 +7,11 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId
-from flowctl.state.calls import outbox
 from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.restarted_keys import RestartedKeys, RestartPlan
 from flowctl.state.calls.settlements import Repair, Settlement, Settlements
 from flowctl.state.db.database import Repository, idempotent_writing, writing
+lazy from flowctl.state.calls import outbox
 
 
 class Successors(Repository):

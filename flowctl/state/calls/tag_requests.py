@@ -14,13 +14,13 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.calls.tag_requests import TagAction, TagRequest, TagRule, rules_in, spared_runs
 from flowctl.model.calls.tags import Match, Selector
 from flowctl.model.networks.flow import Socket
-from flowctl.state.calls import dropped, send_times
 from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import bump_revision, delete, load, select, update
 from flowctl.state.db.traffic_tables import CallRow, RunTagRow, TagRequestRow, TimerRow
-from flowctl.state.networks import name_changes
+lazy from flowctl.state.calls import dropped, send_times
+lazy from flowctl.state.networks import name_changes
 
 _COLUMNS = ("id", "network", "action", "selector", "is_forced", "spared_run", "at", "passes")
 

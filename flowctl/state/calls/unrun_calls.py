@@ -22,7 +22,6 @@ from flowctl.model.networks.collectors import Collectors
 from flowctl.model.networks.flow import Plug
 from flowctl.model.states import CallStatus
 from flowctl.planning.unrun_calls import UnrunCall, outcome
-from flowctl.state.calls import previous_release
 from flowctl.state.calls.approvals import released_ids
 from flowctl.state.calls.call_owners import attended_ids
 from flowctl.state.calls.call_rows import write_omissions
@@ -39,8 +38,9 @@ from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import load
 from flowctl.state.db.traffic_tables import CallRow
-from flowctl.state.networks import network_links
 from flowctl.state.networks.collectors import read_collectors
+lazy from flowctl.state.calls import previous_release
+lazy from flowctl.state.networks import network_links
 
 _LEFT_QUEUE = (PURGED, LOST_START.type, *BROKER_REASONS)
 """The types of failure after which a message is no longer in its queue."""

@@ -26,7 +26,8 @@ from flowctl.state.db.database import Database, Repository, reading, snapshot, t
 from flowctl.state.db.rows import count, delete, exactly, select, server_time, update
 from flowctl.state.db.tables import AgentRow, NetworkRow, PlugRow, SocketRow, WorkerRow
 from flowctl.state.db.traffic_tables import DroppedRow, WorkerReportRow
-from flowctl.state.networks import flow_queries, name_changes, network_links, socket_pauses
+lazy from flowctl.state.accounts.accounts import Accounts
+lazy from flowctl.state.networks import flow_queries, name_changes, network_links, socket_pauses
 
 _KEPT = timedelta(days=1)
 """Time for which expired confirmations are kept."""
@@ -129,8 +130,6 @@ class WorkerReports(Repository):
 
         One that has never confirmed any is left out: it reads all of them before its first message.
         """
-        from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
-
         live, expired = self._confirmations()
         allowed_networks = Accounts(self.database).limited_networks()  # empty means all
         responding = [

@@ -19,6 +19,8 @@ from contextlib import suppress
 from functools import cache, cached_property, partial, wraps
 from typing import Any, Concatenate
 
+lazy from peewee import SQL
+
 from flowctl.base.clock import (
     TOLERANCE,
     Clock,
@@ -236,7 +238,6 @@ class Database(ProcessBound):
         """Return the present time of the database, as a value or SQL expression for a column."""
         if not self.driver.now:
             return self.clock.now()
-        from peewee import SQL
 
         return SQL(self.driver.now)
 

@@ -32,13 +32,13 @@ from flowctl.model.addresses import has_network, split_address
 from flowctl.model.calls.calls import Event
 from flowctl.model.ids import new_id
 from flowctl.model.networks.naming import nearest
-from flowctl.state.db import traffic_tables
 from flowctl.state.db.bulk_sql import insert_new, insert_rows
 from flowctl.state.db.database import Database
 from flowctl.state.db.drivers import Rows
 from flowctl.state.db.environments import Environments
 from flowctl.state.db.fields import TextColumn, clean, micros, moment
 from flowctl.state.db.tables import CounterRow, NetworkRow, Table, columns, table_name
+lazy from flowctl.state.db import traffic_tables
 
 READ_ALL_FROM = 500
 """Number of names from which reading all rows is cheaper than single queries."""

@@ -44,9 +44,9 @@ from flowctl.state.db.tables import (
     SocketRow,
     WorkerRow,
 )
-from flowctl.state.networks import flow_queries, name_changes, network_links
 from flowctl.state.networks.collectors import read_collectors
 from flowctl.state.networks.queue_traits import priorities
+lazy from flowctl.state.networks import flow_queries, name_changes, network_links
 
 
 def assignments(database: Database, deployments: Sequence[Deployment]) -> list[Assignment]:

@@ -71,10 +71,10 @@ from flowctl.state.fleet.assignments import assignments
 from flowctl.state.fleet.digest import Digest, read_digest
 from flowctl.state.fleet.placement import calls_per_executor, place, reservations
 from flowctl.state.fleet.worker_beats import write_beats
-from flowctl.state.networks import agent_requests
 from flowctl.state.networks.flow_queries import OwnSocket, with_sockets
 from flowctl.state.networks.removal import remove_if_idle
 from flowctl.state.networks.socket_pauses import IS_PAUSED
+lazy from flowctl.state.networks import agent_requests
 
 
 class KnownRows[S: Struct]:

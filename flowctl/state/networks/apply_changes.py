@@ -51,11 +51,11 @@ from flowctl.state.db.tables import (
     SocketRow,
 )
 from flowctl.state.db.traffic_tables import JournalRow
-from flowctl.state.networks import agent_requests, name_changes
 from flowctl.state.networks.locks import remove_lock
 from flowctl.state.networks.project_files import ProjectFiles
 from flowctl.state.networks.queue_traits import keep_hidden
 from flowctl.state.networks.removal import end_waits, reopen_waits, retire
+lazy from flowctl.state.networks import agent_requests, name_changes
 
 _PAST = {"add": "added", "update": "updated", "remove": "removed"}
 _SCALING = frozenset({"cpus", "scale", "enabled"})

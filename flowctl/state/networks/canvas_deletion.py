@@ -5,12 +5,12 @@ from typing import Any
 
 from peewee import SQL, fn
 
-from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasRow
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import among, delete, update
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
+lazy from flowctl.state.db import catalogue, table_life
 
 IS_KEPT = "reason = 'ended' AND due_at IS NULL AND canvas = call_id"
 """The SQL condition that a row of `held_call` is the place of a canvas (`calls/kept_places.py`)."""

@@ -40,9 +40,9 @@ from flowctl.state.db.traffic_tables import (
     HeldCallRow,
     SlotRow,
 )
-from flowctl.state.networks import flow_queries, name_changes
 from flowctl.state.networks.call_ends import record_cancelled, record_reopened
 from flowctl.state.networks.removal import detach_held_calls
+lazy from flowctl.state.networks import flow_queries, name_changes
 
 _NO_PLUG = Failure(type=REMOVED, message="the plug that gathers it was removed")
 

@@ -10,7 +10,7 @@ from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors, Way, fi
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import select
 from flowctl.state.db.tables import PlugRow, ProcessorRow, SocketRow
-from flowctl.state.networks import flow_queries
+lazy from flowctl.state.networks import flow_queries
 
 
 def read_collectors(database: Database, network: str) -> Collectors:

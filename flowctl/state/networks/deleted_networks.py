@@ -12,7 +12,8 @@ from flowctl.state.db.fields import EPOCH
 from flowctl.state.db.rows import insert, select, update
 from flowctl.state.db.tables import DeletedNetworkRow
 from flowctl.state.db.traffic_tables import CallRow, JournalRow
-from flowctl.state.networks import name_changes
+lazy from flowctl.state.accounts.accounts import Accounts
+lazy from flowctl.state.networks import name_changes
 
 
 def has_records(database: Database, name: str) -> bool:
@@ -28,8 +29,6 @@ def close_records(database: Database, name: str) -> bool:
 
     A user who is limited to this name continues the deleted network instead.
     """
-    from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
-
     if not has_records(database, name):
         return False
     if database is not database.unlimited or Accounts(database).limits():

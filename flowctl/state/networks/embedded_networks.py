@@ -26,10 +26,13 @@ from flowctl.recipe.changes.diff import Changes, diff, differences, revert, with
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import bump_revision, exactly, record, select, update
 from flowctl.state.db.tables import NetworkRow, ProcessorRow
-from flowctl.state.networks import flow_queries, network_links, rollout_versions
 from flowctl.state.networks.changed_plugs import update_waiting_calls
 from flowctl.state.networks.locks import locks
 from flowctl.state.networks.moved_sockets import carry_out_all
+lazy from flowctl.recipe.load.embedding import expand_networks, new_crossings
+lazy from flowctl.recipe.syntax.diagnostics import Notes
+lazy from flowctl.state.accounts.accounts import Accounts
+lazy from flowctl.state.networks import flow_queries, network_links, rollout_versions
 
 _SPEC = ProcessorRow.spec.cast("TEXT")
 
@@ -85,8 +88,6 @@ def _expand(
     planned: NetworkSpec | None = None,
 ) -> NetworkSpec:
     """Return a declared network with its copies of others; `planned` replaces one of these."""
-    from flowctl.recipe.load.embedding import expand_networks, new_crossings
-    from flowctl.recipe.syntax.diagnostics import Notes  # only now: daemons do not need them
 
     @cache
     def find(name: str) -> NetworkSpec | None:
@@ -188,7 +189,6 @@ def _changeable_networks(database: Database, networks: Sequence[str]) -> list[st
     """Return the networks whose recipes the present account may change, unless others lock them."""
     if not networks:
         return []
-    from flowctl.state.accounts.accounts import Accounts  # only now: most changes need no accounts
 
     account = Accounts(database).current()
     if account is None:

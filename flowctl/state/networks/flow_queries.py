@@ -31,9 +31,9 @@ from flowctl.state.db.tables import (
     ProcessorRow,
     SocketRow,
 )
-from flowctl.state.networks import locks
 from flowctl.state.networks.socket_pauses import IS_PAUSED
 from flowctl.state.networks.socket_reader import read_sockets
+lazy from flowctl.state.networks import locks
 
 OwnSocket = tuple[SocketSpec, bool]
 """A socket of a processor, and whether it is paused."""

@@ -29,8 +29,6 @@ from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.networks.pages import Page
 from flowctl.model.states import Desired, may_request
-from flowctl.planning import health
-from flowctl.recipe.changes import canary_changes, diff
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, snapshot, writing
 from flowctl.state.db.rows import (
@@ -50,7 +48,10 @@ from flowctl.state.db.rows import (
     write_stamp,
 )
 from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow, SocketRow, TaskRow
-from flowctl.state.networks import (
+lazy from flowctl.planning import health
+lazy from flowctl.recipe.changes import canary_changes, diff
+lazy from flowctl.state.accounts.accounts import Accounts
+lazy from flowctl.state.networks import (
     apply_changes,
     changed_plugs,
     deleted_networks,
@@ -306,8 +307,6 @@ class Flows(Repository):
         return counts
 
     def _has_limited_account(self) -> bool:
-        from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
-
         return bool(Accounts(self.database).limits())
 
     @writing

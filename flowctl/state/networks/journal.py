@@ -45,7 +45,6 @@ from flowctl.state.db.rows import (
 )
 from flowctl.state.db.tables import NetworkRow, ProcessorRow, TaskRow
 from flowctl.state.db.traffic_tables import JournalRow, TrashRow
-from flowctl.state.networks import flow_queries, rollout_versions, version_commits
 from flowctl.state.networks.apply_changes import last_version, request_processor
 from flowctl.state.networks.locks import (
     locks,
@@ -55,6 +54,7 @@ from flowctl.state.networks.locks import (
     replace_locks,
     write_lock,
 )
+lazy from flowctl.state.networks import flow_queries, rollout_versions, version_commits
 
 
 def expired_changes(database: Database, before: datetime, network: str = "") -> list[Any]:

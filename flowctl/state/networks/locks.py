@@ -29,6 +29,7 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.rows import delete, exactly, insert, load, select, within
 from flowctl.state.db.tables import ObjectLockRow, PlugRow, SocketRow, TokenRow
 from flowctl.state.networks.socket_reader import SocketReader
+lazy from flowctl.state.accounts.accounts import Accounts
 
 
 def locks(database: Database, network: str = "") -> list[Lock]:
@@ -92,8 +93,6 @@ def refuse(database: Database, broken: Sequence[Lock], who: str, *, force: bool 
     Raises:
         Refused: the message contains all locks.
     """
-    from flowctl.state.accounts.accounts import Accounts  # only now: most changes need no accounts
-
     account = Accounts(database).current()
     # Only such an account may act for a token, which `who` then names.
     is_server = account is None or account.role is Role.API or account.may(Right.ADMINISTER)

@@ -29,15 +29,17 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, delete, exactly, insert_many, select, update
 from flowctl.state.db.tables import SocketIdentityRow, SocketRow
 from flowctl.state.db.traffic_tables import CallRow, FireRow, ScheduleRow, SlotRow, StreamValueRow
-from flowctl.state.networks import (
+from flowctl.state.networks.apply_changes import carry_out
+from flowctl.state.networks.schedule_deletion import delete_schedules
+lazy from flowctl.state.accounts.accounts import Accounts
+lazy from flowctl.state.accounts.tokens import Tokens
+lazy from flowctl.state.networks import (
     deleted_networks,
     flow_queries,
     name_changes,
     socket_pauses,
     webhook_addresses,
 )
-from flowctl.state.networks.apply_changes import carry_out
-from flowctl.state.networks.schedule_deletion import delete_schedules
 
 
 def carry_out_all(database: Database, changes: Changes, as_of: datetime | None = None) -> None:
@@ -140,9 +142,6 @@ def _record_others(
 
 def _move(database: Database, network: str, old: str, new: str) -> None:
     """Give the row of a socket another name; its ID, its webhook and its key scope stay."""
-    from flowctl.state.accounts.accounts import Accounts  # only now: most changes move nothing
-    from flowctl.state.accounts.tokens import Tokens
-
     where = exactly(SocketRow, network=network, name=old)
     values = {
         "name": new,

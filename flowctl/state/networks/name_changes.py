@@ -34,7 +34,6 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.networks.name_history import NO_NAMES, NameChange, NameHistory, SocketNames, Span
 from flowctl.model.states import CallStatus
-from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.advisory_locks import lock_held_calls, lock_socket_names
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database
@@ -55,6 +54,7 @@ from flowctl.state.db.traffic_tables import (
 )
 from flowctl.state.networks.removal import forget_used_values, reopen_waits
 from flowctl.state.networks.schedule_deletion import delete_schedules
+lazy from flowctl.state.db import catalogue, table_life
 
 _RENAMING = "renaming"
 """The action of the events that report new names."""

@@ -6,7 +6,6 @@ from peewee import SQL, fn
 
 from flowctl.model.addresses import queue_prefix
 from flowctl.model.calls.messages import PURGED
-from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, delete, select
 from flowctl.state.db.tables import (
@@ -31,9 +30,10 @@ from flowctl.state.db.traffic_tables import (
     SlotRow,
     TimerRow,
 )
-from flowctl.state.networks import canvas_deletion, name_changes
 from flowctl.state.networks.queue_traits import keep_hidden
 from flowctl.state.networks.removal import IS_LEFT, end_waits
+lazy from flowctl.state.db import catalogue, table_life
+lazy from flowctl.state.networks import canvas_deletion, name_changes
 
 _REPORTED: tuple[Any, ...] = (
     ProcessorRow,

@@ -33,7 +33,10 @@ from flowctl.recipe.changes.diff import Changes
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import exactly, select
 from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow
-from flowctl.state.networks import flow_queries
+lazy from flowctl.recipe.load.nodes import check_ends
+lazy from flowctl.recipe.load.wiring import cycles
+lazy from flowctl.recipe.syntax.diagnostics import Notes
+lazy from flowctl.state.networks import flow_queries
 
 
 def links(database: Database) -> list[Plug]:
@@ -127,7 +130,6 @@ def _check_cycles(database: Database, changes: Changes, ignored: Collection[str]
     networks = _connected_networks(after_changes(links(database)), home)
     if len(networks) < 2:
         return
-    from flowctl.recipe.load.wiring import cycles  # only now: daemons do not need it
 
     edges = defaultdict[str, dict[str, None]](dict)
     stored = flow_queries.plugs(database, PlugRow.network.in_(sorted(networks)))
@@ -228,9 +230,6 @@ def _check_target(address: Address, owner: ProcessorSpec, socket: SocketSpec) ->
 
 def _check_source(address: Address, owner: ProcessorSpec, spec: PlugSpec) -> None:
     """Refuse a plug that would get no message; `spec` is written as in its source's network."""
-    from flowctl.recipe.load.nodes import check_ends
-    from flowctl.recipe.syntax.diagnostics import Notes  # only now: daemons do not need them
-
     if owner.type in CANVASES and spec.source == socket_name(owner.name, START):
         end = socket_name(processor_of(address), COMPLETE)
         raise Refused(f"{address} has no output", remedy=f"lead the plug from {end}")

@@ -18,7 +18,7 @@ from flowctl.state.db.database import Database, Repository, reading, single_stat
 from flowctl.state.db.rows import bump_revision, delete, exactly, select
 from flowctl.state.db.tables import PlugRow, SocketRow
 from flowctl.state.db.traffic_tables import QueueTraitRow
-from flowctl.state.networks import flow_queries
+lazy from flowctl.state.networks import flow_queries
 
 EXPIRES = "expires"
 _HIDDEN = "hidden"

@@ -19,7 +19,7 @@ from flowctl.recipe.changes.rebase import rebase
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import load, select
 from flowctl.state.db.tables import ProcessorRow, RolloutRow
-from flowctl.state.networks import flow_queries
+lazy from flowctl.state.networks import flow_queries
 
 
 def active(database: Database, network: str) -> Rollout | None:

@@ -27,7 +27,6 @@ from flowctl.model.cluster.rollouts import (
 from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import Network, NetworkSpec, Processor
 from flowctl.model.states import HALTED, DeploymentStatus, ProcessorStatus
-from flowctl.recipe.changes import canary_changes
 from flowctl.recipe.changes.diff import Changes, diff, differences, objects_of
 from flowctl.state.db.database import Repository, reading, snapshot, writing
 from flowctl.state.db.rows import (
@@ -46,16 +45,17 @@ from flowctl.state.db.rows import (
 )
 from flowctl.state.db.tables import DeploymentRow, ProcessorRow, RolloutRow, WorkerRow
 from flowctl.state.db.traffic_tables import JournalRow
-from flowctl.state.networks import (
+from flowctl.state.networks.apply_changes import last_version
+from flowctl.state.networks.flows import Flows
+from flowctl.state.networks.journal import Journal
+lazy from flowctl.recipe.changes import canary_changes
+lazy from flowctl.state.networks import (
     changed_plugs,
     embedded_networks,
     moved_sockets,
     rollout_versions,
     version_commits,
 )
-from flowctl.state.networks.apply_changes import last_version
-from flowctl.state.networks.flows import Flows
-from flowctl.state.networks.journal import Journal
 
 KEPT = 20
 """Rollouts of each network whose records are kept."""

@@ -18,7 +18,6 @@ from flowctl.model.calls.dropped_sends import DROPPED_SENDS
 from flowctl.model.calls.messages import PURGED, REMOVED
 from flowctl.model.cluster.retention import NO_LETTERS, Age, DeadLetterSockets
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow
 from flowctl.state.db.caught_calls import has_caught_failure
 from flowctl.state.db.database import Repository, reading, snapshot, writing
@@ -40,8 +39,9 @@ from flowctl.state.db.traffic_tables import (
     TimerRow,
     TrashRow,
 )
-from flowctl.state.networks import name_changes
 from flowctl.state.networks.journal import expired_changes
+lazy from flowctl.state.db import catalogue, table_life
+lazy from flowctl.state.networks import name_changes
 
 _RECORDS: dict[str, Any] = {
     "calls": CallRow,

@@ -27,7 +27,6 @@ from flowctl.model.cluster.stored_values import (
 )
 from flowctl.portable.formats.references import MARK, ids_in
 from flowctl.state.accounts.accounts import Accounts
-from flowctl.state.db import catalogue
 from flowctl.state.db.bulk_sql import chunks, delete_keys, look_up
 from flowctl.state.db.database import (
     Repository,
@@ -42,6 +41,7 @@ from flowctl.state.db.rows import count, delete, insert, load, select, server_ti
 from flowctl.state.db.tables import NetworkRow
 from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.state.db.value_tables import StoredValueRow, ValueChunkRow, ValueStoreRow, contains
+lazy from flowctl.state.db import catalogue
 
 _IN_BASE64 = [b64encode(MARK[skip:][: (len(MARK) - skip) // 3 * 3]).decode() for skip in range(3)]
 """A stored message has its body as base64; with a reference, that contains one of these texts."""

@@ -40,7 +40,7 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import among, delete, expire, select, update, within
 from flowctl.state.db.tables import NetworkRow, SocketRow, TaskRow
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow, QueuedCallRow, RunTagRow, TimerRow
-from flowctl.state.networks import deleted_networks, name_changes
+lazy from flowctl.state.networks import deleted_networks, name_changes
 
 FEW = 500
 """Runs that a query of calls names one by one."""

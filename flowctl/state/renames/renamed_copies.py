@@ -18,8 +18,8 @@ from flowctl.recipe.load.new_names import renamed_socket
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import bump_revision, exactly, record, select, update, write_stamp
 from flowctl.state.db.tables import ProcessorRow
-from flowctl.state.networks import embedded_networks, flow_queries
 from flowctl.state.renames import renamed_links
+lazy from flowctl.state.networks import embedded_networks, flow_queries
 
 _FIELDS = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.spec)
 _SPEC = ProcessorRow.spec.cast("TEXT")

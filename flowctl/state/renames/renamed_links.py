@@ -16,7 +16,7 @@ from flowctl.recipe.syntax.expression import read, write
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import bump_revision, exactly, record, select, update, write_stamp
 from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow
-from flowctl.state.networks import flow_queries, network_links
+lazy from flowctl.state.networks import flow_queries, network_links
 
 
 def users(database: Database, address: Address) -> list[str]:

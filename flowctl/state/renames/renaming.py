@@ -71,18 +71,18 @@ from flowctl.state.db.traffic_tables import (
     SlotRow,
     TaskEntryRow,
 )
-from flowctl.state.networks import (
+from flowctl.state.networks.apply_changes import new_version
+from flowctl.state.networks.journal import follow_network
+from flowctl.state.networks.project_files import ProjectFiles
+from flowctl.state.records import tags
+from flowctl.state.renames import renamed_copies, renamed_links
+lazy from flowctl.state.networks import (
     deleted_networks,
     embedded_networks,
     flow_queries,
     name_changes,
     rollout_versions,
 )
-from flowctl.state.networks.apply_changes import new_version
-from flowctl.state.networks.journal import follow_network
-from flowctl.state.networks.project_files import ProjectFiles
-from flowctl.state.records import tags
-from flowctl.state.renames import renamed_copies, renamed_links
 
 
 class Renaming(Repository):

@@ -22,7 +22,6 @@ from flowctl.output.presenters import wording
 from flowctl.output.render.basics.lines import Line, line
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues, undo
 from flowctl.tui.core import confirmation
 from flowctl.tui.core.actions import Action, Effect
 from flowctl.tui.core.background_reads import Link, Unexpected
@@ -34,6 +33,7 @@ from flowctl.tui.core.scale_staging import scaled_by
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.widgets.prompt import Question
+lazy from flowctl.services.networks import renamed_queues, undo
 
 Outcomes = Sequence[str | FlowError]
 """The report or the error of each request."""

@@ -15,9 +15,7 @@ from flowctl.model.addresses import Address, split_address, split_name
 from flowctl.output.presenters.kinds import names as names_of
 from flowctl.output.render.basics.lines import line as text_line
 from flowctl.output.render.basics.tones import Tone
-from flowctl.services.access import contexts
 from flowctl.services.control import Control
-from flowctl.services.networks import task_names
 from flowctl.tui.commands import commands, exporting, menu, switch_context
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.helping import every_key, object_options, option_lines
@@ -33,6 +31,8 @@ from flowctl.tui.core.view_tabs import About
 from flowctl.tui.widgets.panels import Chooser, TextSheet
 from flowctl.tui.widgets.prompt import Question
 from flowctl.tui.widgets.themes import THEMES
+lazy from flowctl.services.access import contexts
+lazy from flowctl.services.networks import task_names
 
 NAMED = ("network", "processor", "socket", "plug", "queue", "agent", "worker", "task")
 """Kinds whose names are completed."""

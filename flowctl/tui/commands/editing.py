@@ -14,8 +14,6 @@ from flowctl.errors import FlowError, RecipeError
 from flowctl.output.render.basics.lines import line
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.services.editing import editing, editor
-from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Plan
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.suspend import lend
@@ -26,6 +24,8 @@ from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.targets import line as command_line
 from flowctl.tui.widgets.code_panel import CodePanel, Page, Remark
+lazy from flowctl.services.editing import editing, editor
+lazy from flowctl.services.networks import recipes
 
 
 def open_editor(screen: PartScreen, page: Page) -> CodePanel:

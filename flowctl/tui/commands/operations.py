@@ -17,14 +17,9 @@ from flowctl.output.render.basics.lines import Line, line
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls.cancellations import cancelled_call
 from flowctl.recipe.changes.change_text import summary
-from flowctl.services import deletions, operations
-from flowctl.services.calls import handled_failures
-from flowctl.services.cluster import drains, fleet, health, socket_pauses
 from flowctl.services.control import Control
 from flowctl.services.editing.copies import Copied
-from flowctl.services.networks import versions
 from flowctl.services.networks.recipes import Plan
-from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.actions import Action, Binder, Effect, Group, change, command
@@ -32,6 +27,11 @@ from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.plan_lines import plan_lines
 from flowctl.tui.core.scale_staging import is_scalable
 from flowctl.tui.core.targets import Target
+lazy from flowctl.services import deletions, operations
+lazy from flowctl.services.calls import handled_failures
+lazy from flowctl.services.cluster import drains, fleet, health, socket_pauses
+lazy from flowctl.services.networks import versions
+lazy from flowctl.services.queues import queues
 
 Report = Callable[[Control, Target, Any], str]
 """Describes what an operation did to a target; the last argument is what the operation returned."""

@@ -5,8 +5,8 @@ still work, and the services then report the missing right.
 """
 
 from flowctl.model.cluster.access import DAEMONS, RIGHTS, Right
-from flowctl.services.access import accounts
 from flowctl.services.control import Control
+lazy from flowctl.services.access import accounts
 
 _REPEATING = (
     "call.retry",

@@ -9,10 +9,10 @@ from flowctl.base.text.formatting import with_article
 from flowctl.errors import FlowError
 from flowctl.output.render.basics.lines import line
 from flowctl.output.render.basics.tones import Tone
-from flowctl.services.access import contexts
 from flowctl.tui.commands.helping import Option
 from flowctl.tui.core.screen_protocols import CommandScreen
 from flowctl.tui.widgets.panels import Chooser
+lazy from flowctl.services.access import contexts
 
 
 def choose(screen: CommandScreen, networks: Callable[[], Iterable[str]]) -> None:

@@ -8,10 +8,10 @@ from operator import or_
 from flowctl.output.render.basics.lines import Line, Span, line, wrap_words
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.services.local import demo
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.canvas import Bar
 from flowctl.tui.widgets.panels import Invitation
+lazy from flowctl.services.local import demo
 
 _OFFER = (
     "This shop has a task that fails, an approval and a bottleneck. The tour leads through each.",

@@ -11,13 +11,13 @@ from flowctl.output.presenters.approvals import Inbox, read_inbox
 from flowctl.output.render.basics.lines import Line
 from flowctl.output.render.basics.listing import Row, board
 from flowctl.output.render.calls.approvals import preview_lines
-from flowctl.services.calls import approvals
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.tui.core.actions import Action, Effect, change, command
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.detailed_list import DetailedList, RowPanel
 from flowctl.tui.core.targets import Target
+lazy from flowctl.services.calls import approvals
 
 
 def _decision(verb: str, key: str, verdict: Verdict) -> Action:

@@ -21,20 +21,9 @@ from flowctl.output.render.basics.listing import Board, board, in_order, rows_to
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls.replay_plans import plan_text
 from flowctl.portable.formats.unset_marks import without_marks
-from flowctl.services.calls import (
-    calls,
-    earlier_replays,
-    handled_failures,
-    remedies,
-    repeating,
-    replays,
-    retry_checks,
-    retrying,
-)
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
-from flowctl.services.runs import removed_failures, replay_plans, replay_sending
 from flowctl.services.values.edited_inputs import with_marks
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
@@ -44,6 +33,17 @@ from flowctl.tui.core.protocols import ViewScreen
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import View
 from flowctl.tui.widgets.prompt import Question
+lazy from flowctl.services.calls import (
+    calls,
+    earlier_replays,
+    handled_failures,
+    remedies,
+    repeating,
+    replays,
+    retry_checks,
+    retrying,
+)
+lazy from flowctl.services.runs import removed_failures, replay_plans, replay_sending
 
 DEPTHS = (300, 1_000, 3_000, 10_000)
 """The number of calls that are read; it grows when the user scrolls down or filters."""

@@ -24,13 +24,13 @@ from flowctl.output.render.basics.tones import Tone, tone_of
 from flowctl.output.render.basics.yaml import to_yaml
 from flowctl.output.render.calls.callpage import call_lines
 from flowctl.output.render.calls.messagepage import message_lines
-from flowctl.services.calls import calls, failures, queued
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Link, Read
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.textview import TextView
 from flowctl.tui.core.view_history import PAGED, ViewLocation
 from flowctl.tui.views.queued import find
+lazy from flowctl.services.calls import calls, failures, queued
 
 _LEAST_ROWS = 4
 _NESTED = ("spec", "source", "resources", "sockets", "processors", "plugs")

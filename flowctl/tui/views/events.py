@@ -15,13 +15,13 @@ from flowctl.output.render.basics.searches import RowFilter, reverse
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.cluster.event_feed import feed
 from flowctl.services.control import Control
-from flowctl.services.networks import undo
-from flowctl.services.records import events
 from flowctl.tui.core.actions import Action, Binder, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
+lazy from flowctl.services.networks import undo
+lazy from flowctl.services.records import events
 
 _ROWS = 500
 _CHANGE = frozenset({"change"})

@@ -13,16 +13,16 @@ from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.listing import Board, Row, board, in_order
 from flowctl.output.render.basics.searches import RowFilter
 from flowctl.output.render.basics.tones import Tone
-from flowctl.services.calls import handled_failures
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
-from flowctl.services.queues import queues
 from flowctl.tui.core.actions import Action, Effect, Group, change, command
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
+lazy from flowctl.services.calls import handled_failures
+lazy from flowctl.services.queues import queues
 
 ROWS = 200
 """The maximum number of messages that are listed, oldest first."""

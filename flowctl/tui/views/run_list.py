@@ -37,15 +37,11 @@ from flowctl.output.render.basics.listing import Board, Row, board
 from flowctl.output.render.basics.searches import MOST_SEARCHED, RowFilter, search_objects
 from flowctl.output.render.basics.table import Table
 from flowctl.output.render.basics.tones import Tone
-from flowctl.output.render.calls import run_lists
 from flowctl.output.render.calls.approvals import summarize
 from flowctl.output.render.calls.cancellations import describe_cancellation
 from flowctl.recipe.syntax.times import moment
-from flowctl.services.calls import handled_failures, retry_checks
 from flowctl.services.control import Control
-from flowctl.services.networks import task_names
 from flowctl.services.operations import Danger
-from flowctl.services.runs import run_calls, run_cancellations, run_list
 from flowctl.tui.core.actions import Action, Binder, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import sentence, warning_lines
@@ -55,6 +51,10 @@ from flowctl.tui.core.selector_terms import split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.views.calls import retry_all
+lazy from flowctl.output.render.calls import run_lists
+lazy from flowctl.services.calls import handled_failures, retry_checks
+lazy from flowctl.services.networks import task_names
+lazy from flowctl.services.runs import run_calls, run_cancellations, run_list
 
 ROWS = 200
 _DATABASE_TERM = re.compile(r"(?<!\S)(status=|waits=|task=|age<|age>)(\S*)")

@@ -7,11 +7,11 @@ Each action has a function that carries it out and returns the message to show. 
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.schedule import Overlap, Schedule
 from flowctl.recipe.syntax.units import parse_duration
-from flowctl.services.calls import backfills, schedules
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.tui.core.actions import Effect, change, command
 from flowctl.tui.core.targets import Target
+lazy from flowctl.services.calls import backfills, schedules
 
 
 def _pause_schedule(control: Control, target: Target, _argument: str) -> str:

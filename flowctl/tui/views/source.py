@@ -18,7 +18,6 @@ from flowctl.output.render.basics.listing import board
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.networks import commits
 from flowctl.output.render.networks.changes import with_tone
-from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.sources.git_history import MOST, GitHistory
 from flowctl.tui.core.background_reads import Read
@@ -27,6 +26,7 @@ from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.dashboard import Sheet, Tile
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
+lazy from flowctl.services.cluster import fleet, processors
 
 _MOST_LINES = 3000
 _HEADERS = ("diff --git ", "index ")

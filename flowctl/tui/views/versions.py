@@ -5,10 +5,8 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.output.render.basics.lines import Line
 from flowctl.planning.rollout_reports import sentence
-from flowctl.services.calls import failed_calls, handled_failures
 from flowctl.services.calls.failed_calls import Choice
 from flowctl.services.control import Control
-from flowctl.services.networks import rollouts
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
 from flowctl.tui.core.actions import Action, Effect, Group, change, command
@@ -17,6 +15,8 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
 from flowctl.tui.views.calls import retry_all
+lazy from flowctl.services.calls import failed_calls, handled_failures
+lazy from flowctl.services.networks import rollouts
 
 _MOST_RETRIED = 100_000
 

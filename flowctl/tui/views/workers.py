@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 from flowctl.output.render.basics.listing import Board
-from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
+lazy from flowctl.services.cluster import health, processors
 
 
 class Workers(ListView):

@@ -20,9 +20,9 @@ from textual_serve.server import to_int
 
 from flowctl.errors import Denied, FlowError, Misconfigured, NotFound
 from flowctl.model.cluster.access import DAEMONS, LIMITED
-from flowctl.services.access import accounts, tokens
 from flowctl.services.control import Control, check_servers, open_control
 from flowctl.tui.web.page_server import CockpitProcess, Handler, PageServer, listen
+lazy from flowctl.services.access import accounts, tokens
 
 MOST_WINDOWS = 30
 """Cockpits that run at the same time; each needs about 100 MB."""

@@ -23,6 +23,8 @@ from textual.widget import Widget
 from flowctl.output.render.basics.ascii_text import to_ascii
 from flowctl.output.render.basics.lines import EMPTY, Line, changes
 from flowctl.tui.widgets.themes import ColorTheme
+lazy from flowctl.output.render.basics.tones import Tone
+lazy from flowctl.tui.widgets.themes import THEMES
 
 _FAR = 10**9
 """More than any number of lines."""
@@ -202,7 +204,4 @@ _BARE = Style(underline=False)
 
 @lru_cache(512)
 def _style(name: str, tone: str, under: str, over: str) -> Style:
-    from flowctl.output.render.basics.tones import Tone
-    from flowctl.tui.widgets.themes import THEMES
-
     return THEMES[name].style(Tone(tone), under, over)

@@ -19,28 +19,27 @@ from flowctl.portable.celery.names import BEAT_TASK, OTHER_TASKS
 from flowctl.portable.celery.own_tasks import is_own_task
 from flowctl.services.calls import celery_commands
 from flowctl.services.control import Control
+lazy from flowctl.services.calls.celery_control import answer as answer_control
+lazy from flowctl.services.queues.celery_queues import count as count_queues
 
 
 def _count(control: Control, network: str, head: Any) -> object:
-    from flowctl.services.queues import celery_queues  # few tasks need it
-
     queue = decoding.convert(head, str)
     try:
-        return celery_queues.count(control, network, queue)
+        return count_queues(control, network, queue)
     except Denied as error:  # it is no outage
         raise Refused(f'the account of this agent may not count the queue "{queue}"') from error
 
 
 def _control(control: Control, network: str, head: Any) -> object:
     """Return the replies to a command of `app.control`, for the call's network only."""
-    from flowctl.services.calls import celery_control  # few tasks need it
 
     def revoke(call_id: CallId, interrupts: bool) -> None:
         control.store.traffic.cancels.revoke(call_id, interrupts, network)
 
     command = decoding.convert(head, dict[str, Any])
     try:
-        return celery_control.answer(control, network, command, revoke)
+        return answer_control(control, network, command, revoke)
     except StateDenied as error:  # it is no outage
         raise Refused(
             f"the account of this agent may not {command['method']}; do it outside of a task"

@@ -14,12 +14,12 @@ from flowctl.cli.frame.parameters import Watch
 from flowctl.cli.frame.secret_input import read_secret
 from flowctl.cli.frame.session import read_text, session_of
 from flowctl.cli.frame.watch import watch
-from flowctl.features.alerts.services import alerts as service
-from flowctl.features.alerts.services import stored_channels
 from flowctl.features.alerts.text.alerts import channel_results
 from flowctl.features.alerts.text.alerts import rules as rules_view
 from flowctl.output.presenters import kinds
 from flowctl.services.object_names import refuse_unknown
+lazy from flowctl.features.alerts.services import alerts as service
+lazy from flowctl.features.alerts.services import stored_channels
 
 app = command_app(cls=ListGroup)
 

@@ -28,7 +28,6 @@ from flowctl.base.system.files import write_atomically
 from flowctl.errors import FlowError, Misconfigured, SchemaMismatch
 from flowctl.features.alerts.rules.alert_rules import DEFAULTS, rules_of
 from flowctl.features.alerts.rules.alerts import Key, Subject, judge
-from flowctl.features.alerts.services import channel_sources
 from flowctl.features.alerts.services.channel_sources import ChannelSource
 from flowctl.model.cluster.alerts import (
     Alert,
@@ -39,6 +38,8 @@ from flowctl.model.cluster.alerts import (
 )
 from flowctl.model.ids import derived_id
 from flowctl.services.control import Control
+lazy from flowctl.features.alerts.services import channel_sources
+lazy from flowctl.features.alerts.services.alert_messages import compose
 
 if TYPE_CHECKING:
     from flowctl.features.alerts.services.alert_channels import Channel
@@ -263,8 +264,6 @@ class DatabaseWatch:
 
     def _send(self, outage: _Outage, channel: Channel, source: ChannelSource) -> None:
         """Send the begin of an outage, its end, or both if the channel has missed the begin."""
-        from flowctl.features.alerts.services.alert_messages import compose
-
         alert = outage.alert
         changes = []
         if channel.identity not in outage.got_begin:

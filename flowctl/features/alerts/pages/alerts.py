@@ -1,11 +1,11 @@
 """The listing and the details of alerts, and of their stored channels."""
 
-from flowctl.features.alerts.services import alerts, stored_channels
 from flowctl.features.alerts.text import alerts as alert_views
 from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.table import Sheet, Table
 from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
+lazy from flowctl.features.alerts.services import alerts, stored_channels
 
 
 def _alerts(control: Control, which: Selection) -> Table:

@@ -29,9 +29,9 @@ from flowctl.model.networks.flow import Socket
 from flowctl.portable.http_requests import http_client, http_exchange
 from flowctl.portable.smtp import mail
 from flowctl.portable.tasks.durations import to_seconds
-from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.networks import sockets
 
 _HTTP_TIMEOUT = 15.0
 _CALL_TIMEOUT = 30.0

@@ -6,12 +6,12 @@ from flowctl.model.addresses import address_prefix
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.alerts import Alert, ChannelQuery, ChannelReport, ChannelResult, Rule
 from flowctl.model.cluster.requests import RequestKind
-from flowctl.planning import findings
-from flowctl.services import change_log
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest
 from flowctl.services.object_names import scope
+lazy from flowctl.planning import findings
+lazy from flowctl.services import change_log
+lazy from flowctl.services.cluster import fleet
 
 TEST_TIMEOUT = 45.0
 """Seconds for which the scheduler waits for a channel in a test."""

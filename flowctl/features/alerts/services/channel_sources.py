@@ -10,8 +10,10 @@ from flowctl.base.system import entry_points
 from flowctl.base.text.formatting import one_line, printable
 from flowctl.errors import FlowError, Misconfigured, Refused
 from flowctl.model.cluster.alerts import StoredChannel, is_watchdog
-from flowctl.services.access import secret_keys
 from flowctl.services.control import Control
+lazy from flowctl.features.alerts.services.alert_channels import open_channel
+lazy from flowctl.services.access import secret_keys
+lazy from flowctl.services.access.redaction import Redactor
 
 if TYPE_CHECKING:
     from flowctl.features.alerts.services.alert_channels import Channel
@@ -69,8 +71,6 @@ def unique_label(url: str, taken: Iterable[str]) -> str:
 
 def open_source(control: Control, url: str, place: str) -> ChannelSource:
     """Return the channel of a URL with one of the names in `FOR_ALERTS`."""
-    from flowctl.features.alerts.services.alert_channels import open_channel
-
     try:
         return ChannelSource(place, url, open_channel(control, adaptor_name(url), url))
     except (FlowError, ValueError) as error:
@@ -115,7 +115,5 @@ def reason_of(error: Exception) -> str:
 
 def without_secrets(text: str, url: str) -> str:
     """Return a text as one line, without the secrets in the URL of an adaptor."""
-    from flowctl.services.access.redaction import Redactor
-
     redactor = Redactor([*secrets_in(url)] if url else [])
     return one_line(printable(" ".join(redactor.text(text).split())), 600)

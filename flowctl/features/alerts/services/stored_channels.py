@@ -10,7 +10,6 @@ from msgspec import structs
 
 from flowctl.base.config.adaptor_urls import redact_url
 from flowctl.errors import InvalidInput, NotFound
-from flowctl.features.alerts.services import channel_sources
 from flowctl.model.cluster.alerts import (
     CHANNEL_NETWORK,
     StoredChannel,
@@ -18,9 +17,10 @@ from flowctl.model.cluster.alerts import (
 )
 from flowctl.model.cluster.journal import Entry
 from flowctl.recipe.syntax.scalars import NAME
-from flowctl.services import change_log
-from flowctl.services.access import secret_values
 from flowctl.services.control import Control
+lazy from flowctl.features.alerts.services import channel_sources
+lazy from flowctl.services import change_log
+lazy from flowctl.services.access import secret_values
 
 LONGEST_URL = 8192
 """Characters; web servers accept no longer ones."""

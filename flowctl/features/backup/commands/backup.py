@@ -12,7 +12,6 @@ import typer
 from flowctl.base.clock import SystemClock
 from flowctl.base.config.settings import redact
 from flowctl.base.system.files import open_atomically
-from flowctl.base.text import texts
 from flowctl.base.text.formatting import plural, size
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_sheet
@@ -20,10 +19,11 @@ from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.progress import Progressing
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
-from flowctl.features.backup.services import backups
 from flowctl.features.backup.text import backups as view
 from flowctl.services.control import open_control
-from flowctl.services.maintenance import missing_credentials
+lazy from flowctl.base.text import texts
+lazy from flowctl.features.backup.services import backups
+lazy from flowctl.services.maintenance import missing_credentials
 
 app = command_app()
 recover_app = command_app()

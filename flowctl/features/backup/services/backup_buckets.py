@@ -7,7 +7,7 @@ from pathlib import Path
 
 from flowctl.errors import Misconfigured, Unavailable
 from flowctl.model.cluster.stored_values import StoredValue
-from flowctl.services.values import bucket_clients, buckets
+lazy from flowctl.services.values import bucket_clients, buckets
 
 
 class BackupBucket:

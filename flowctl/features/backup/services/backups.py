@@ -28,7 +28,6 @@ from typing import Any, BinaryIO
 from msgspec import Struct, structs
 
 from flowctl import __version__
-from flowctl.base.text import texts
 from flowctl.base.text.formatting import first_of, plural, size
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import InvalidInput, Refused, Unavailable
@@ -38,17 +37,18 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.backups import MANUAL, BackupRecord
 from flowctl.model.networks.stored_schedules import ScheduleFilter
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control, current_user
-from flowctl.services.queues import backlog, queues
-from flowctl.services.values import collection
 from flowctl.services.values.transfers import chunks_for_dump
 from flowctl.services.waiting import ConditionState, until
 from flowctl.state.backup.dump_format import DumpReader, Header, TableHeader
 from flowctl.state.backup.dumps import Loaded
-from flowctl.state.db import catalogue
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.requests.sent_messages import LEASE
+lazy from flowctl.base.text import texts
+lazy from flowctl.services.cluster import fleet
+lazy from flowctl.services.queues import backlog, queues
+lazy from flowctl.services.values import collection
+lazy from flowctl.state.db import catalogue
 
 QUIET_PERIOD = 3.0
 """Seconds after which a received call is recorded as running, or is back in its queue."""

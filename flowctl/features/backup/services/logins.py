@@ -7,9 +7,9 @@ from msgspec import Struct
 
 from flowctl.broker.rabbit.management.management import RabbitAccounts, SavedUser
 from flowctl.errors import Conflict
-from flowctl.services import change_log
 from flowctl.services.access.accounts import configured_management
 from flowctl.services.control import Control
+lazy from flowctl.services import change_log
 
 
 class Login(Struct, frozen=True, kw_only=True):

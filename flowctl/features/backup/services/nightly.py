@@ -11,12 +11,12 @@ from flowctl.base.config import passwords
 from flowctl.base.system.files import open_atomically
 from flowctl.base.text.formatting import size
 from flowctl.errors import FlowError, Unavailable
-from flowctl.features.backup.rules import file_names
-from flowctl.features.backup.services import backups, credentials, logins
 from flowctl.features.backup.services.backup_buckets import BackupBucket
 from flowctl.features.backup.services.logins import Login
-from flowctl.services.access import secret_keys
 from flowctl.services.control import Control
+lazy from flowctl.features.backup.rules import file_names
+lazy from flowctl.features.backup.services import backups, credentials, logins
+lazy from flowctl.services.access import secret_keys
 
 _RESERVE = 2**30
 """Bytes that a backup leaves free: on a full disk, tasks fail and servers stop."""

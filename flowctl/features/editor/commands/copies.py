@@ -15,9 +15,9 @@ from flowctl.cli.frame.session import Session, session_of
 from flowctl.model.addresses import address_of
 from flowctl.output.render.basics.table import builtin
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services.cluster import health
-from flowctl.services.editing import copies
 from flowctl.services.editing.copies import Copied
+lazy from flowctl.services.cluster import health
+lazy from flowctl.services.editing import copies
 
 app = command_app(cls=KindGroup)
 

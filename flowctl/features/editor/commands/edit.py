@@ -17,10 +17,10 @@ from flowctl.errors import InvalidInput, RecipeError
 from flowctl.output.render.basics.kinds import address
 from flowctl.output.render.networks.changes import plan_document, plan_text
 from flowctl.services.control import Control
-from flowctl.services.editing import editing
 from flowctl.services.editing.editor import edit_text
-from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Plan
+lazy from flowctl.services.editing import editing
+lazy from flowctl.services.networks import recipes
 
 app = command_app()
 

@@ -12,9 +12,9 @@ from flowctl.cli.frame.parameters import Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.output.render.networks import library as view
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services.editing import library
-from flowctl.services.networks import recipes
 from flowctl.services.object_names import the_network
+lazy from flowctl.services.editing import library
+lazy from flowctl.services.networks import recipes
 
 app = command_app(group=True)
 

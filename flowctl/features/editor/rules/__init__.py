@@ -1,5 +1,1 @@
 """The decisions of the editor. Pure."""
-
-from flowctl.base.lazy_modules import load_on_first_use
-
-load_on_first_use(__name__)

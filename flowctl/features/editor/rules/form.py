@@ -35,9 +35,9 @@ from flowctl.recipe.load import canvases
 from flowctl.recipe.load.build import KEYS_OF_EMBEDDED
 from flowctl.recipe.load.nodes import INLINE
 from flowctl.recipe.load.validate import from_values
-from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.kinds import Forms, Key, Kind, MapOf, Plain, RecordKind, Variants
 from flowctl.recipe.syntax.schema import PLUG, PROCESSOR
+lazy from flowctl.recipe.syntax import scalars
 
 _ONLY_FOR = {
     **{

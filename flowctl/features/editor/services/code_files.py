@@ -6,8 +6,8 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import Source
 from flowctl.recipe.load.tasks import text_of
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, recipe_reading, recipes
 from flowctl.services.networks.recipe_files import FileChange
+lazy from flowctl.services.networks import applying, recipe_reading, recipes
 
 
 def read(source: Source) -> FileChange | None:

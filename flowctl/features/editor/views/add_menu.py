@@ -21,8 +21,6 @@ from flowctl.model.networks.nodes import ProcessorType
 from flowctl.output.render.basics.lines import line
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.services.editing import library
-from flowctl.services.networks import networks
 from flowctl.tui.commands.helping import Option, filter_options
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
@@ -30,6 +28,8 @@ from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.panels import Chooser
 from flowctl.tui.widgets.prompt import InputText, Question
+lazy from flowctl.services.editing import library
+lazy from flowctl.services.networks import networks
 
 _WITHOUT_CODE = {
     ProcessorType.GATE: "forward values until it is closed",

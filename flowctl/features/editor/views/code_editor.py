@@ -15,7 +15,6 @@ from msgspec import structs
 from flowctl.base.config.settings import redact
 from flowctl.base.text.formatting import printable
 from flowctl.errors import Refused
-from flowctl.features.editor.services import code_files
 from flowctl.features.editor.views.network_editor import NetworkEditor
 from flowctl.features.editor.views.processor_editor import ProcessorEditor, code_problem
 from flowctl.model.addresses import processor_of
@@ -29,12 +28,9 @@ from flowctl.output.render.networks.changes import changed_lines, with_tone
 from flowctl.recipe.editing.draft_edits import with_processor
 from flowctl.recipe.load.nodes import is_without_code
 from flowctl.recipe.syntax.functions import SyntaxProblem, functions
-from flowctl.services.calls import failing_lines
 from flowctl.services.control import Control
 from flowctl.services.editing import editing
-from flowctl.services.local import project_lines
 from flowctl.services.local.project_lines import ProjectLine
-from flowctl.services.networks import sockets
 from flowctl.services.networks.recipe_files import FileChange
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.editing import ObjectEditor, open_editor
@@ -46,6 +42,10 @@ from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.views.source import SourceView
 from flowctl.tui.widgets.code_panel import CodePanel, Page, Remark
 from flowctl.tui.widgets.panels import Chooser
+lazy from flowctl.features.editor.services import code_files
+lazy from flowctl.services.calls import failing_lines
+lazy from flowctl.services.local import project_lines
+lazy from flowctl.services.networks import sockets
 
 _WITHOUT_CODE = frozenset({"network", "plug", "schedule", "deployment"})
 _SAVING = "flowctl dev applies the file when you save it."

@@ -11,11 +11,11 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.networks.comparisons import comparison_lines
 from flowctl.recipe.editing.draft import Draft
 from flowctl.services.control import Control
-from flowctl.services.editing import drafts
-from flowctl.services.local import comparisons
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.panels import TextSheet
+lazy from flowctl.services.editing import drafts
+lazy from flowctl.services.local import comparisons
 
 
 def show(screen: PartScreen, draft: Draft) -> None:

@@ -14,10 +14,10 @@ from flowctl.recipe.changes.copies import free_names, with_copies
 from flowctl.recipe.editing import draft as drafted
 from flowctl.recipe.editing.draft import Draft
 from flowctl.services.control import Control
-from flowctl.services.networks import recipes
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.prompt import Question
+lazy from flowctl.services.networks import recipes
 
 
 def selection(editor: NetworkEditor) -> tuple[NetworkSpec, list[str]]:

@@ -9,12 +9,12 @@ from flowctl.errors import FlowError, InvalidInput
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.networks.changes import with_tone
 from flowctl.recipe.editing.draft import Draft
-from flowctl.services.networks import recipe_files, recipe_reading
 from flowctl.services.networks.recipe_files import DIFFS, FileChange
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.tui.core import saving
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.prompt import Question
+lazy from flowctl.services.networks import recipe_files, recipe_reading
 
 Attempt = Callable[[Callable[[], None]], None]
 """Runs a function and reports its errors."""

@@ -9,13 +9,13 @@ from flowctl.output.render.basics.lines import Line, wrap_words
 from flowctl.output.render.basics.listing import Row, board
 from flowctl.output.render.networks import library as shown
 from flowctl.services.control import Control
-from flowctl.services.editing import library
-from flowctl.services.networks import networks
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.browser import Browser
 from flowctl.tui.core.detailed_list import RowPanel
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
+lazy from flowctl.services.editing import library
+lazy from flowctl.services.networks import networks
 
 
 def _wrapped(lines: Sequence[Line], width: int, _height: int) -> list[Line]:

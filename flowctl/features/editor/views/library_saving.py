@@ -9,10 +9,10 @@ from flowctl.features.editor.views.draft_copies import selection
 from flowctl.features.editor.views.network_editor import NetworkEditor, check_name
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.control import Control
-from flowctl.services.editing import library
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.prompt import Question
+lazy from flowctl.services.editing import library
 
 
 class LibrarySaving:

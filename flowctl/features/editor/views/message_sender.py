@@ -16,14 +16,14 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.output.render.basics.tones import Tone
-from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
 from flowctl.services.networks.typed_inputs import needed_arguments, with_arguments
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import line
 from flowctl.tui.widgets.prompt import Question
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.networks import sockets
 
 
 class MessageSender:

@@ -29,8 +29,7 @@ from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.editing.draft_edits import names_of, with_new_name
 from flowctl.recipe.syntax.scalars import NAME
 from flowctl.services.control import Control
-from flowctl.services.editing import drafts
-from flowctl.services.networks import network_edits, networks, recipe_files, recipes
+from flowctl.services.networks import network_edits
 from flowctl.services.networks.network_edits import Edit
 from flowctl.services.networks.recipes import Plan
 from flowctl.tui.commands.action_runner import ActionRunner
@@ -42,6 +41,8 @@ from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.panels import TextSheet
 from flowctl.tui.widgets.prompt import Question
+lazy from flowctl.services.editing import drafts
+lazy from flowctl.services.networks import networks, recipe_files, recipes
 
 _COMMAND = "flowctl apply -"
 """The command that does the same with the recipe of a draft."""

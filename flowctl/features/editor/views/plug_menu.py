@@ -15,11 +15,11 @@ from flowctl.output.render.basics.lines import Line, Span, line
 from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.load.arguments import function_of, join_arguments
 from flowctl.services.control import Control
-from flowctl.services.networks import embedded_recipes, recipe_reading
 from flowctl.tui.commands.helping import Option, filter_options
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.panels import Chooser
+lazy from flowctl.services.networks import embedded_recipes, recipe_reading
 
 
 class PlugMenu:

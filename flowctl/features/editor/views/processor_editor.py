@@ -23,10 +23,8 @@ from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, Source, Sourc
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.editing.draft_edits import callable_functions, with_functions, with_processor
-from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.functions import Function, SyntaxProblem
 from flowctl.services.control import Control
-from flowctl.services.editing import drafts
 from flowctl.services.sources.git_code import Repository
 from flowctl.services.sources.image_code import read_module as read_from_image
 from flowctl.tui.commands.editing import open_editor
@@ -35,6 +33,8 @@ from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.checklist import Checklist
 from flowctl.tui.widgets.code_panel import CodePanel, Keys, Page, Remark
 from flowctl.tui.widgets.prompt import Question
+lazy from flowctl.recipe.syntax import scalars
+lazy from flowctl.services.editing import drafts
 
 _ENDING = ".py"
 _GIT = re.compile(r"(?:https?|ssh|git|file)://|[\w.-]+@[\w.-]+:")

@@ -11,7 +11,6 @@ from pathlib import Path as Folder
 from msgspec import UNSET
 
 from flowctl.errors import FlowError, RecipeError, Refused
-from flowctl.features.editor.rules import form
 from flowctl.features.editor.rules.form import Field, Setting
 from flowctl.features.editor.rules.form_document import Path
 from flowctl.features.editor.views.form import Form
@@ -23,6 +22,7 @@ from flowctl.tui.commands.editing import open_editor
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.code_panel import Page
+lazy from flowctl.features.editor.rules import form
 
 
 class SettingsEditor:

@@ -14,11 +14,11 @@ from flowctl.output.render.basics.lines import line
 from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.editing.draft_edits import sockets_of
 from flowctl.services.control import Control
-from flowctl.services.networks import embedded_recipes
 from flowctl.tui.commands.helping import Option, filter_options
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.panels import Chooser
+lazy from flowctl.services.networks import embedded_recipes
 
 Act = Callable[[str], None]
 

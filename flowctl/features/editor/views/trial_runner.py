@@ -29,17 +29,17 @@ from flowctl.output.render.basics.tones import Tone, tone_of
 from flowctl.output.render.calls.call_tables import body_text
 from flowctl.output.render.calls.trials import call_tree, failures
 from flowctl.recipe.editing.draft_edits import sockets_of
-from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from flowctl.services.local import trials
 from flowctl.services.local.run_recipe import NULL
 from flowctl.services.local.trials import KnownInput
-from flowctl.services.networks import embedded_recipes
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.tui.commands.helping import Option
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.panels import Chooser, TextSheet
 from flowctl.tui.widgets.prompt import InputText
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.local import trials
+lazy from flowctl.services.networks import embedded_recipes
 
 
 @dataclass(frozen=True)

@@ -26,20 +26,20 @@ from flowctl.features.graph.drawing.layout import Orient
 from flowctl.features.graph.drawing.picture import PictureOptions, draw
 from flowctl.features.graph.drawing.svg import svg
 from flowctl.features.graph.drawing.wrap import GraphSheet, lines, sheets
-from flowctl.features.graph.services import past_graphs
 from flowctl.features.monitoring.rules.bottleneck import Limit
 from flowctl.features.monitoring.rules.build import Graph, VertexKind
 from flowctl.features.monitoring.rules.live import Overlay
 from flowctl.features.monitoring.rules.tasks import is_application, task_names
-from flowctl.features.monitoring.services import flow_graphs
 from flowctl.features.monitoring.services.card_numbers import CardMeter
 from flowctl.features.monitoring.services.flow_graphs import GraphSelection, Reading
 from flowctl.model.networks.flow import Topology
 from flowctl.output.render.basics.table import VERSION
 from flowctl.recipe.syntax.times import moment as parsed_time
-from flowctl.services import object_names
 from flowctl.services.control import Control
-from flowctl.services.networks import networks
+lazy from flowctl.features.graph.services import past_graphs
+lazy from flowctl.features.monitoring.services import flow_graphs
+lazy from flowctl.services import object_names
+lazy from flowctl.services.networks import networks
 
 app = command_app()
 _PAUSE = 1.0

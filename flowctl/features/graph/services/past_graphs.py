@@ -39,8 +39,8 @@ from flowctl.model.networks.flow import NetworkSpec, Processor, Topology
 from flowctl.model.networks.topology import topology_of
 from flowctl.model.states import Desired, ProcessorStatus
 from flowctl.services.control import Control
-from flowctl.services.networks import versions
-from flowctl.services.records import retention
+lazy from flowctl.services.networks import versions
+lazy from flowctl.services.records import retention
 
 _PAGE = 500
 _REQUESTED = {

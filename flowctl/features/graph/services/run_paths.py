@@ -17,11 +17,11 @@ from flowctl.model.cuts import Cut
 from flowctl.model.networks.flow import Topology
 from flowctl.model.networks.naming import with_queue
 from flowctl.planning import run_edges
-from flowctl.services.calls import calls, run_states
-from flowctl.services.calls import queued as queued_calls
 from flowctl.services.control import Control
-from flowctl.services.networks import networks, renamed_queues
 from flowctl.services.runs.queued_steps import QueuedSteps, TaskDefinitions
+lazy from flowctl.services.calls import calls, run_states
+lazy from flowctl.services.calls import queued as queued_calls
+lazy from flowctl.services.networks import networks, renamed_queues
 
 _LARGE = 1000
 """Calls from which a run is read only after a change."""

@@ -24,12 +24,12 @@ from flowctl.output.render.basics.text_width import size
 from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.load.arguments import unfed_arguments
-from flowctl.services.editing import drafts
-from flowctl.services.networks import recipe_reading
 from flowctl.tui.core.bars import hints_within
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
+lazy from flowctl.services.editing import drafts
+lazy from flowctl.services.networks import recipe_reading
 
 _STAGED = {
     "draft.apply": "apply",

@@ -36,11 +36,11 @@ from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.tones import Tone
 from flowctl.portable.tasks.application_names import is_for_other_tasks
 from flowctl.services.control import Control
-from flowctl.services.networks import networks, recipe_files, recipes
 from flowctl.tui.core.actions import Action, Binder, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
+lazy from flowctl.services.networks import networks, recipe_files, recipes
 
 _WORDS = {Zoom.MAP: "map", Zoom.BOXES: "boxes", Zoom.CARDS: "cards", Zoom.SOCKETS: "sockets"}
 _NO_NUMBERS = Reading(Overlay(), None, broker=True, sockets={})

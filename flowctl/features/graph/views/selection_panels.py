@@ -18,7 +18,6 @@ from flowctl.features.graph.views.drafted_view import DraftedView
 from flowctl.features.graph.views.state_panel import Keys, Selected, hint_lines, retry_hint
 from flowctl.features.monitoring.rules.folded_graphs import fold_copies
 from flowctl.features.monitoring.rules.live import ProcessorLive
-from flowctl.features.monitoring.services import metrics
 from flowctl.features.monitoring.text import overview
 from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.waits import JOIN
@@ -32,8 +31,6 @@ from flowctl.output.render.basics.lines import EMPTY, Line, Span, line, wrap_wor
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls.activity import call_lines, failure_lines
 from flowctl.output.render.cluster.log_lines import Book, Style, names_width
-from flowctl.services.calls import activity, failures
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.logs.logs import Filter
 from flowctl.services.logs.remote_logs import MergedLogs
@@ -42,6 +39,9 @@ from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.explanations import Explanations, ShownError
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.tile_reads import TileFeed
+lazy from flowctl.features.monitoring.services import metrics
+lazy from flowctl.services.calls import activity, failures
+lazy from flowctl.services.cluster import fleet
 
 _MINUTES = 5.0
 _LEAST_CODE = 4

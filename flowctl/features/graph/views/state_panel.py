@@ -42,8 +42,8 @@ from flowctl.model.summaries import Activity, Trend
 from flowctl.output.render.basics.boxes import beside, fit
 from flowctl.output.render.basics.lines import EMPTY, Line, Span, line, wrap_words
 from flowctl.output.render.basics.tones import Tone
-from flowctl.planning import socket_state
 from flowctl.tui.core.targets import Target
+lazy from flowctl.planning import socket_state
 
 Keys = Callable[[str], str]
 """Returns the key of an action by its ID; empty if the action is not available."""

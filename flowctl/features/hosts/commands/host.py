@@ -33,7 +33,11 @@ from flowctl.features.hosts.commands.host_commands import (
 )
 from flowctl.features.hosts.commands.host_completion import complete_host
 from flowctl.features.hosts.commands.servers_option import ServersCommand
-from flowctl.features.hosts.services import (
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_install import HostOutcome, Report
+from flowctl.features.hosts.text.host_outcomes import passwords
+from flowctl.services.control import Control
+lazy from flowctl.features.hosts.services import (
     addresses,
     dead_hosts,
     host_install,
@@ -41,12 +45,8 @@ from flowctl.features.hosts.services import (
     host_records,
     host_removal,
 )
-from flowctl.features.hosts.services.addresses import HostAddress
-from flowctl.features.hosts.services.host_install import HostOutcome, Report
-from flowctl.features.hosts.services.servers import server_context
-from flowctl.features.hosts.text.host_outcomes import passwords
-from flowctl.services.access import contexts
-from flowctl.services.control import Control
+lazy from flowctl.features.hosts.services.servers import server_context
+lazy from flowctl.services.access import contexts
 
 app = command_app(group=True)
 

@@ -19,18 +19,18 @@ from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import Refused
 from flowctl.features.hosts.commands.host_completion import complete_host
 from flowctl.features.hosts.commands.host_progress import HostProgress
-from flowctl.features.hosts.services import (
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_install import HostOutcome, Report
+from flowctl.features.hosts.text.host_outcomes import outcomes
+from flowctl.services.control import Control
+lazy from flowctl.features.hosts.services import (
     addresses,
     host_groups,
     host_install,
     host_passwords,
     host_turns,
 )
-from flowctl.features.hosts.services.addresses import HostAddress
-from flowctl.features.hosts.services.host_install import HostOutcome, Report
-from flowctl.features.hosts.text.host_outcomes import outcomes
-from flowctl.services.access import accounts, secret_values
-from flowctl.services.control import Control
+lazy from flowctl.services.access import accounts, secret_values
 
 Hosts = Annotated[
     list[str],

@@ -23,9 +23,7 @@ from flowctl.features.hosts.commands.host_completion import complete_host
 from flowctl.features.hosts.commands.host_progress import HostProgress
 from flowctl.features.hosts.rules.host_install import RequestedOptions
 from flowctl.features.hosts.rules.nightly_backups import NONE, OFF, BackupLocation
-from flowctl.features.hosts.services import addresses, cluster_facts
 from flowctl.features.hosts.services.addresses import HostAddress
-from flowctl.features.hosts.services.backups import backup_setup
 from flowctl.features.hosts.services.backups.backup_setup import BackupSetup
 from flowctl.features.hosts.services.cluster_facts import ClusterFacts
 from flowctl.features.hosts.services.installation import Installation
@@ -33,7 +31,9 @@ from flowctl.features.hosts.services.servers.new_cluster import NewCluster, crea
 from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts
 from flowctl.model.cluster.labels import check_labels
 from flowctl.model.synonyms import option
-from flowctl.services.values import bucket_clients, buckets
+lazy from flowctl.features.hosts.services import addresses, cluster_facts
+lazy from flowctl.features.hosts.services.backups import backup_setup
+lazy from flowctl.services.values import bucket_clients, buckets
 
 EXAMPLES = (
     "flowctl host install host1 host2 host3 --servers host1\n"

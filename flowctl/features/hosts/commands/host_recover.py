@@ -14,7 +14,6 @@ from flowctl.cli.frame.output import print_message
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import Denied, InvalidInput
-from flowctl.features.backup.services import credentials
 from flowctl.features.hosts.commands import host_commands, servers_option
 from flowctl.features.hosts.commands.host_commands import Key
 from flowctl.features.hosts.commands.host_completion import complete_host
@@ -22,12 +21,13 @@ from flowctl.features.hosts.commands.host_install import report_context, show_pl
 from flowctl.features.hosts.commands.host_progress import HostProgress
 from flowctl.features.hosts.rules.nightly_backups import NONE
 from flowctl.features.hosts.rules.servers import members
-from flowctl.features.hosts.services import addresses
 from flowctl.features.hosts.services.addresses import HostAddress
-from flowctl.features.hosts.services.backups import backup_sources, recovery
 from flowctl.features.hosts.services.backups.backup_sources import LocalBackup
 from flowctl.features.hosts.services.backups.recovery import Recovery
 from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts
+lazy from flowctl.features.backup.services import credentials
+lazy from flowctl.features.hosts.services import addresses
+lazy from flowctl.features.hosts.services.backups import backup_sources, recovery
 
 EXAMPLES = (
     "flowctl host recover --servers host2\n"

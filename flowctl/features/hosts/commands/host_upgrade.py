@@ -11,12 +11,12 @@ from flowctl.features.hosts.commands import host_commands, host_install
 from flowctl.features.hosts.commands.host_commands import Key, Path
 from flowctl.features.hosts.commands.host_completion import complete_host
 from flowctl.features.hosts.commands.host_install import Backups
-from flowctl.features.hosts.services import cluster_update, host_records
 from flowctl.features.hosts.services.cluster_update import ClusterUpdate
 from flowctl.features.hosts.services.host_install import WheelSet
 from flowctl.features.hosts.services.host_upgrade import Upgrade
 from flowctl.services.control import Control
-from flowctl.services.maintenance import database
+lazy from flowctl.features.hosts.services import cluster_update, host_records
+lazy from flowctl.services.maintenance import database
 
 EXAMPLES = "flowctl host upgrade\nflowctl host upgrade host1 host2"
 

@@ -13,14 +13,14 @@ from flowctl.base.clock import SystemClock
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, json_line
 from flowctl.cli.frame.session import read_stdin, session_of
-from flowctl.features.backup.services import nightly
 from flowctl.features.backup.services.nightly import BackupJob
-from flowctl.features.hosts.rules import host_install
 from flowctl.features.hosts.rules.host_install import HostConfig
 from flowctl.features.hosts.rules.nightly_backups import FOLDER
-from flowctl.features.hosts.services import host_daemons, host_trial
-from flowctl.features.hosts.services.backups import backup_timer
 from flowctl.features.hosts.services.host_logins import PasswordRequest
+lazy from flowctl.features.backup.services import nightly
+lazy from flowctl.features.hosts.rules import host_install
+lazy from flowctl.features.hosts.services import host_daemons, host_trial
+lazy from flowctl.features.hosts.services.backups import backup_timer
 
 app = command_app(group=True)
 

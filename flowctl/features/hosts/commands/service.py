@@ -10,8 +10,8 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, is_given, print_message, show_table, warn_ignored
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import session_of
-from flowctl.features.hosts.services import subordinate_ids, systemd_units
 from flowctl.output.render.cluster.health import units as units_view
+lazy from flowctl.features.hosts.services import subordinate_ids, systemd_units
 
 app = command_app(group=True)
 

@@ -265,7 +265,7 @@ class InstallStep(Struct, frozen=True, kw_only=True):
     description: str = ""
 
 
-def answer(text: str, kind: type[decoding.T]) -> decoding.T:
+def answer[T](text: str, kind: type[T]) -> T:
     """Return the answer of a host: its last line, after any output of start-up files.
 
     Raises:
@@ -278,7 +278,7 @@ def answer(text: str, kind: type[decoding.T]) -> decoding.T:
         raise Refused(f"unreadable answer from the host: {lines[-1][:200]!r}") from error
 
 
-def request(content: bytes, kind: type[decoding.T]) -> decoding.T:
+def request[T](content: bytes, kind: type[T]) -> T:
     """Return a request that a host has received.
 
     Raises:

@@ -11,16 +11,16 @@ from msgspec.structs import replace
 
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import FlowError
-from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts
-from flowctl.features.hosts.services import host_access, host_accounts, host_change
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_change import HostChange
 from flowctl.features.hosts.services.host_daemons import InstalledDaemons
 from flowctl.features.hosts.services.host_install import Report, examine
 from flowctl.features.hosts.services.ssh import Shell
-from flowctl.services.access import accounts
 from flowctl.services.control import Control
+lazy from flowctl.features.hosts.rules import host_install as plans
+lazy from flowctl.features.hosts.services import host_access, host_accounts, host_change
+lazy from flowctl.services.access import accounts
 
 _PREPARE = 'see "Prepare the servers" in docs/guides/accounts.md'
 

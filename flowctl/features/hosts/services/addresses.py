@@ -8,6 +8,7 @@ lacks: these are added to it.
 import threading
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from typing import Any
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -202,7 +203,8 @@ def _personal(host: Host, entry: HostAddress | None) -> HostAddress:
     used = entry or HostAddress(address=host.address)
     pairs = ((host.path, used.path), (host.python, used.python))
     unconfirmed = tuple(shared for shared, personal in pairs if shared not in (personal, ""))
-    return HostAddress(**asdict(host) | login | {"unconfirmed": unconfirmed})
+    fields: dict[str, Any] = {**asdict(host), **login, "unconfirmed": unconfirmed}
+    return HostAddress(**fields)
 
 
 def _address(entry: _Entry) -> HostAddress:

@@ -4,10 +4,10 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from flowctl.features.hosts.services import addresses
 from flowctl.features.hosts.services.host_survey import SurveyedHost
 from flowctl.model.cluster.backups import BackupRecord, nightly_of
 from flowctl.services.control import Control
+lazy from flowctl.features.hosts.services import addresses
 
 
 class ClusterFacts(Struct, frozen=True, kw_only=True):

@@ -3,20 +3,20 @@
 from collections.abc import Callable, Iterator, Sequence
 
 from flowctl.errors import FlowError
-from flowctl.features.hosts.rules import nightly_backups
 from flowctl.features.hosts.rules.host_install import RequestedOptions
 from flowctl.features.hosts.rules.nightly_backups import OFF, BackupLocation
 from flowctl.features.hosts.rules.servers import member_settings, members
-from flowctl.features.hosts.services import addresses, host_install
 from flowctl.features.hosts.services.addresses import HostAddress
-from flowctl.features.hosts.services.backups import backup_setup
 from flowctl.features.hosts.services.backups.backup_setup import BackupSetup
 from flowctl.features.hosts.services.host_install import HostOutcome
 from flowctl.features.hosts.services.installation import HERE, Installation
-from flowctl.features.hosts.services.servers import member_setup, server_context
 from flowctl.features.hosts.services.servers.servers_host import ServersHost
 from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts
 from flowctl.services.control import Control
+lazy from flowctl.features.hosts.rules import nightly_backups
+lazy from flowctl.features.hosts.services import addresses, host_install
+lazy from flowctl.features.hosts.services.backups import backup_setup
+lazy from flowctl.features.hosts.services.servers import member_setup, server_context
 
 
 def servers_of(control: Control) -> list[HostAddress]:

@@ -5,15 +5,15 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from flowctl.errors import FlowError, Refused
-from flowctl.features.hosts.services import addresses, host_accounts
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_install import SILENCE, HostOutcome, Report
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.hosts import Host
 from flowctl.model.states import GONE, AgentStatus
-from flowctl.services import change_log, waiting
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
+lazy from flowctl.features.hosts.services import addresses, host_accounts
+lazy from flowctl.services import change_log, waiting
+lazy from flowctl.services.cluster import fleet
 
 
 def remove_or_forget(

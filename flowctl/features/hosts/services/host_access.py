@@ -7,10 +7,10 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from flowctl.errors import Denied, Refused
-from flowctl.features.hosts.rules import host_install
 from flowctl.features.hosts.rules.host_install import Login
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.ssh import Shell, reach
+lazy from flowctl.features.hosts.rules import host_install
 
 _PYTHON = re.compile(r"(?!-)([^=]*/)?python[\d.]*t?")
 _OTHER_OWNER = """

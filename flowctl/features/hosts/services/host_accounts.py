@@ -14,11 +14,11 @@ from flowctl.base.config import passwords
 from flowctl.base.config.addresses import with_login
 from flowctl.errors import Conflict, Denied, FlowError, Unavailable
 from flowctl.features.hosts.rules.host_install import DaemonUrls, HostConfig
-from flowctl.features.hosts.services import host_logins
 from flowctl.model.cluster.access import Role
-from flowctl.services.access import accounts
 from flowctl.services.control import Control
 from flowctl.state.accounts.accounts import LONGEST_NAME
+lazy from flowctl.features.hosts.services import host_logins
+lazy from flowctl.services.access import accounts
 
 ROLES = {"agentd": Role.AGENT, "schedulerd": Role.SCHEDULER, "api": Role.API}
 """The role of each daemon."""

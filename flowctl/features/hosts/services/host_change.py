@@ -10,15 +10,7 @@ import msgspec
 
 from flowctl.base import failpoints
 from flowctl.errors import FlowError, Refused
-from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts
-from flowctl.features.hosts.services import (
-    host_access,
-    host_accounts,
-    host_certificates,
-    host_install,
-    host_launcher,
-)
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_daemons import Resident
 from flowctl.features.hosts.services.host_install import HostOutcome, Report
@@ -28,6 +20,14 @@ from flowctl.features.hosts.services.ssh import Shell
 from flowctl.features.hosts.services.worker_replacement import replace_workers
 from flowctl.model.cluster.fleet import Agent
 from flowctl.services.control import Control
+lazy from flowctl.features.hosts.rules import host_install as plans
+lazy from flowctl.features.hosts.services import (
+    host_access,
+    host_accounts,
+    host_certificates,
+    host_install,
+    host_launcher,
+)
 
 
 @dataclass(frozen=True)

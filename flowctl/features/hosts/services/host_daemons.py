@@ -34,10 +34,11 @@ from flowctl.base.system.users import is_root
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules import host_install
 from flowctl.features.hosts.rules.host_install import HostConfig
-from flowctl.features.hosts.services import host_launcher, host_logins, systemd_units
+from flowctl.features.hosts.services import systemd_units
 from flowctl.features.hosts.services.host_logins import HostFiles, PasswordAnswer, PasswordRequest
-from flowctl.services import waiting
-from flowctl.services.daemons import local_daemons
+lazy from flowctl.features.hosts.services import host_launcher, host_logins
+lazy from flowctl.services import waiting
+lazy from flowctl.services.daemons import local_daemons
 
 KEPT = tuple(Path(f"/var/{place}/flowctl") for place in ("lib", "cache", "log"))
 """The directories that the daemons write to under systemd."""

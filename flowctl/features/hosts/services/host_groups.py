@@ -10,9 +10,9 @@ from flowctl.base.config import toml_source
 from flowctl.base.config.settings import Settings
 from flowctl.base.config.toml_source import Written
 from flowctl.errors import NotFound
-from flowctl.features.hosts.services import addresses
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
+lazy from flowctl.features.hosts.services import addresses
 
 FILE = "hosts.toml"
 ALL = "all"

@@ -19,7 +19,6 @@ from flowctl.base.config.addresses import nodes_of
 from flowctl.base.config.settings import Settings, redact
 from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError, NotFound, Refused, TimedOut
-from flowctl.features.hosts.rules import host_install
 from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts
 from flowctl.features.hosts.services import wheels
 from flowctl.features.hosts.services.addresses import HostAddress
@@ -30,9 +29,10 @@ from flowctl.features.hosts.services.wheels import Wheel
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.hosts import HostAgent
 from flowctl.model.states import GONE
-from flowctl.services import waiting
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
+lazy from flowctl.features.hosts.rules import host_install
+lazy from flowctl.services import waiting
+lazy from flowctl.services.cluster import fleet
 
 AT_ONCE = 50
 """Hosts that are served at the same time."""

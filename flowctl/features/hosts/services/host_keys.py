@@ -6,12 +6,13 @@ from functools import partial
 
 from flowctl.base.config.credentials import SECRET_KEYS, STORE
 from flowctl.errors import FlowError, Malformed
-from flowctl.features.hosts.rules import host_install as plans
-from flowctl.features.hosts.services import addresses, host_access, host_install
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_install import Report
-from flowctl.services.access import secret_values
 from flowctl.services.control import Control
+lazy from flowctl.base.config import encryption
+lazy from flowctl.features.hosts.rules import host_install as plans
+lazy from flowctl.features.hosts.services import addresses, host_access, host_install
+lazy from flowctl.services.access import secret_values
 
 _SOURCES = 3
 """The hosts that are tried at most; each that does not answer takes some seconds."""
@@ -51,8 +52,6 @@ def _by_id(text: str) -> dict[str, str]:
 
     Start-up files of a shell may have printed other words.
     """
-    from flowctl.base.config import encryption  # loads slowly
-
     keys = {}
     for word in text.split():
         with suppress(Malformed):

@@ -10,7 +10,7 @@ from pathlib import Path
 from flowctl.base.config.installed_cluster import CURRENT, GROUP
 from flowctl.base.system import users
 from flowctl.features.hosts.rules.host_install import ROOT_PATH, USER_PATH
-from flowctl.features.hosts.services import systemd_units
+lazy from flowctl.features.hosts.services import systemd_units
 
 SHARED = Path("/usr/local/bin/flowctl")
 

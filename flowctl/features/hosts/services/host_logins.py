@@ -24,6 +24,8 @@ from flowctl.base.config.credentials import SERVERS, read_secret
 from flowctl.base.system.files import open_atomically
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules.host_install import CONFIG_FILE, HostConfig
+lazy from flowctl.broker.connect import open_broker
+lazy from flowctl.state.store import open_store
 
 
 class PasswordStep(StrEnum):
@@ -109,9 +111,6 @@ def log_in(url: str) -> None:
     Raises:
         Unavailable: it does not answer, or refuses the login.
     """
-    from flowctl.broker.connect import open_broker
-    from flowctl.state.store import open_store
-
     if url.startswith("amqp"):
         with closing(open_broker(url, name="flowctl host passwd")) as broker:
             broker.check()

@@ -24,7 +24,6 @@ from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 from socket import gethostname
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 import msgspec
@@ -37,8 +36,6 @@ from flowctl.base.config.settings import Settings, known_contexts
 from flowctl.base.system import file_locks
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import BrokerDenied, Conflict, Denied, FlowError, Refused, StateDenied
-from flowctl.features.hosts.rules import host_install as plans
-from flowctl.features.hosts.services import host_accounts, host_install, host_logins
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_access import connect
 from flowctl.features.hosts.services.host_install import HostOutcome
@@ -48,13 +45,14 @@ from flowctl.features.hosts.services.host_logins import (
     PasswordStep,
 )
 from flowctl.model.cluster.access import DAEMONS, Right, Role
-from flowctl.services import change_log
-from flowctl.services.access import accounts, contexts
 from flowctl.services.control import Control
-from flowctl.services.daemons import local_daemons
-
-if TYPE_CHECKING:
-    from flowctl.broker.rabbit.management.management import RabbitAccounts
+lazy from flowctl.broker.rabbit.management.management import RabbitAccounts
+lazy from flowctl.features.hosts.rules import host_install as plans
+lazy from flowctl.features.hosts.services import host_accounts, host_install, host_logins
+lazy from flowctl.services import change_log
+lazy from flowctl.services.access import accounts, contexts
+lazy from flowctl.services.daemons import local_daemons
+lazy from flowctl.state.store import open_store
 
 READY, UNUSED, CHANGED = "ready", "not used", "changed"
 """Outcomes on a host, besides `failed`."""
@@ -398,8 +396,6 @@ class PasswordChange:
                 self._broker_users().set_password(name, password)
 
     def _change_database(self, password: str) -> None:
-        from flowctl.state.store import open_store
-
         if self._account:
             self._control.store.accounts.set_password_in_use(self._account, password)
             return
@@ -421,8 +417,6 @@ class PasswordChange:
 
     def _broker_users(self) -> RabbitAccounts:
         """Return the users of RabbitMQ; after an interruption it may have either password."""
-        from flowctl.broker.rabbit.management.management import RabbitAccounts
-
         url = self._control.settings.broker
         address = urlsplit(self._management)
         if address.username == urlsplit(url).username:  # its password may be the replaced one

@@ -5,13 +5,13 @@ from dataclasses import replace
 from datetime import timedelta
 
 from flowctl.errors import Refused
-from flowctl.features.hosts.services import addresses
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_install import HostOutcome
 from flowctl.model.cluster.fleet import Scheduler
 from flowctl.model.cluster.hosts import SCHEDULER, Host
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
+lazy from flowctl.features.hosts.services import addresses
+lazy from flowctl.services.cluster import fleet
 
 _RECENT = timedelta(minutes=1)
 """The age up to which a heartbeat shows that an agent runs."""

@@ -2,11 +2,8 @@
 
 from flowctl.base.config.credentials import SECRET_KEYS, STORE
 from flowctl.errors import Refused
-from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.rules.host_install import HostFacts
-from flowctl.features.hosts.services import host_access, host_daemons, host_install
 from flowctl.features.hosts.services.addresses import HostAddress
-from flowctl.features.hosts.services.backups import backup_timer
 from flowctl.features.hosts.services.host_daemons import RemovableFiles
 from flowctl.features.hosts.services.host_install import (
     START_TIMEOUT,
@@ -17,9 +14,12 @@ from flowctl.features.hosts.services.host_install import (
 from flowctl.features.hosts.services.ssh import LONG, Shell
 from flowctl.model.cluster.backups import nightly_of
 from flowctl.model.states import GONE, Desired
-from flowctl.services import waiting
-from flowctl.services.cluster import fleet, running_calls
 from flowctl.services.control import Control
+lazy from flowctl.features.hosts.rules import host_install as plans
+lazy from flowctl.features.hosts.services import host_access, host_daemons, host_install
+lazy from flowctl.features.hosts.services.backups import backup_timer
+lazy from flowctl.services import waiting
+lazy from flowctl.services.cluster import fleet, running_calls
 
 
 def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) -> HostOutcome:

@@ -6,17 +6,17 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from flowctl.errors import Denied, Refused
-from flowctl.features.hosts.rules import host_install as plans
-from flowctl.features.hosts.rules import nightly_backups
 from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts, InstalledConfig
-from flowctl.features.hosts.services import (
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_install import Report
+lazy from flowctl.features.hosts.rules import host_install as plans
+lazy from flowctl.features.hosts.rules import nightly_backups
+lazy from flowctl.features.hosts.services import (
     host_access,
     host_certificates,
     host_install,
     host_python,
 )
-from flowctl.features.hosts.services.addresses import HostAddress
-from flowctl.features.hosts.services.host_install import Report
 
 
 @dataclass(frozen=True)

@@ -7,15 +7,16 @@ import os
 import shutil
 import sys
 from pathlib import Path
+lazy import pwd
 
 from msgspec import Struct, field
 
 from flowctl.base.config import passwords
 from flowctl.base.config.credentials import SERVERS, STORE
 from flowctl.errors import FlowError, Refused
-from flowctl.features.hosts.rules import host_install
 from flowctl.features.hosts.rules.host_install import DaemonUrls, HostConfig
-from flowctl.features.hosts.services import host_daemons, host_logins, systemd_units
+lazy from flowctl.features.hosts.rules import host_install
+lazy from flowctl.features.hosts.services import host_daemons, host_logins, systemd_units
 
 
 class Trial(Struct, frozen=True, kw_only=True):
@@ -81,8 +82,6 @@ def _share_certificates(folder: Path) -> None:
 
 
 def _become_service_user() -> None:
-    import pwd  # Windows, which loads the commands too, lacks it
-
     user = pwd.getpwnam(systemd_units.USER)
     os.environ["HOME"] = str(host_daemons.KEPT[0])
     os.chdir("/")

@@ -16,12 +16,12 @@ from flowctl.base.system.polling import poll
 from flowctl.base.text.formatting import duration, one_line, printable
 from flowctl.errors import TimedOut
 from flowctl.features.hosts.rules.host_install import ROOT_PATH, USER_PATH
-from flowctl.features.hosts.services import host_access, host_install
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_install import HostOutcome
 from flowctl.features.hosts.services.ssh import Shell
 from flowctl.model.ids import new_id
 from flowctl.services.control import current_user
+lazy from flowctl.features.hosts.services import host_access, host_install
 
 TURN_TIMEOUT = 3600.0
 """Seconds for which a command waits for its turn."""

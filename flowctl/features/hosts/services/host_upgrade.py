@@ -20,14 +20,7 @@ from dataclasses import dataclass, replace
 from flowctl import __version__
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import FlowError
-from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.rules.host_install import HostFacts
-from flowctl.features.hosts.services import (
-    account_change,
-    addresses,
-    host_install,
-    installed_schema,
-)
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_access import connect
 from flowctl.features.hosts.services.host_install import HostOutcome, Report, WheelSet
@@ -36,8 +29,15 @@ from flowctl.features.hosts.services.worker_replacement import replace_workers
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.states import GONE, STARTED, AgentStatus, Desired
-from flowctl.services import waiting
 from flowctl.services.control import Control
+lazy from flowctl.features.hosts.rules import host_install as plans
+lazy from flowctl.features.hosts.services import (
+    account_change,
+    addresses,
+    host_install,
+    installed_schema,
+)
+lazy from flowctl.services import waiting
 
 _HEALTHY = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
 _DATABASE = "database"

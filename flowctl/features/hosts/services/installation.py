@@ -17,9 +17,16 @@ from functools import partial
 from msgspec import structs
 
 from flowctl.errors import FlowError, Refused
-from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.rules.host_install import HostConfig, RequestedOptions
-from flowctl.features.hosts.services import (
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_change import HostChange
+from flowctl.features.hosts.services.host_install import HostOutcome, Report, WheelSet
+from flowctl.features.hosts.services.host_survey import SurveyedHost
+from flowctl.features.hosts.services.ssh import LONG
+from flowctl.model.cluster.hosts import OWNER, SCHEDULER
+from flowctl.services.control import Control
+lazy from flowctl.features.hosts.rules import host_install as plans
+lazy from flowctl.features.hosts.services import (
     account_change,
     addresses,
     host_access,
@@ -30,14 +37,7 @@ from flowctl.features.hosts.services import (
     host_records,
     host_survey,
 )
-from flowctl.features.hosts.services.addresses import HostAddress
-from flowctl.features.hosts.services.host_change import HostChange
-from flowctl.features.hosts.services.host_install import HostOutcome, Report, WheelSet
-from flowctl.features.hosts.services.host_survey import SurveyedHost
-from flowctl.features.hosts.services.ssh import LONG
-from flowctl.model.cluster.hosts import OWNER, SCHEDULER
-from flowctl.services.cluster import fleet
-from flowctl.services.control import Control
+lazy from flowctl.services.cluster import fleet
 
 HERE = "here"
 """In place of the name of a host in plans and reports."""

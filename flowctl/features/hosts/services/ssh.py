@@ -20,6 +20,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import IO, Any, NoReturn
 
+lazy import fabric
+lazy from fabric.runners import Remote
+lazy from invoke.exceptions import CommandTimedOut
+
 from flowctl.base.system import process_groups, ssh_processes
 from flowctl.base.system.backoff import Backoff
 from flowctl.base.system.polling import poll
@@ -143,8 +147,6 @@ class Shell:
         self, program: Sequence[str], report: Callable[[str], None], *, prefix: Sequence[str] = ()
     ) -> None:
         """`prefix` is put before each command on the host."""
-        import fabric
-
         self._program = program
         self._prefix = prefix
         self.report = report
@@ -181,9 +183,6 @@ class Shell:
             Refused: it failed.
             TimedOut: it did not end in time.
         """
-        from fabric.runners import Remote
-        from invoke.exceptions import CommandTimedOut
-
         stderr_lines = _Lines(self.report)
         runner = Remote(self._connection)
         runner.input_sleep = _POLL

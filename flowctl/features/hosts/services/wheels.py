@@ -16,8 +16,8 @@ import flowctl
 from flowctl.base.distributions import CLIENT, CLUSTER
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules.host_install import VERSIONS
-from flowctl.features.hosts.services import systemd_units
-from flowctl.services.daemons import distribution
+lazy from flowctl.features.hosts.services import systemd_units
+lazy from flowctl.services.daemons import distribution
 
 _OWN = ("flowctl", "agentd", "schedulerd")
 _WHEEL = "Wheel-Version: 1.0\nGenerator: flowctl\nRoot-Is-Purelib: true\nTag: py3-none-any\n"

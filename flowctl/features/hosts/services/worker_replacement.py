@@ -11,9 +11,9 @@ from flowctl.base.text.formatting import first_of, plural
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.fleet import Deployment, Worker
 from flowctl.model.states import GONE, HALTED, SERVING, DeploymentStatus, WorkerStatus
-from flowctl.services import waiting
-from flowctl.services.cluster import running_calls
 from flowctl.services.control import Control
+lazy from flowctl.services import waiting
+lazy from flowctl.services.cluster import running_calls
 
 ERROR_GRACE = 15.0
 """Seconds for which a deployment may be in error: its agent tries again."""

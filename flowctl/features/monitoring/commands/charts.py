@@ -10,7 +10,6 @@ from flowctl.cli.frame.output import emit, report_cuts, show_lines, show_object,
 from flowctl.cli.frame.streams import is_utf8
 from flowctl.cli.frame.watch import in_place, is_screen
 from flowctl.errors import InvalidInput
-from flowctl.features.monitoring.services import chart_pages, metrics
 from flowctl.features.monitoring.text import stats
 from flowctl.model.addresses import split_name
 from flowctl.model.cluster.charts import CHARTS
@@ -19,7 +18,8 @@ from flowctl.output.render.basics.kinds import kind_of
 from flowctl.output.render.basics.table import Document, builtin
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.control import Control
-from flowctl.services.networks import pages
+lazy from flowctl.features.monitoring.services import chart_pages, metrics
+lazy from flowctl.services.networks import pages
 
 _FRAMES = str.maketrans("╭╮╰╯─│…µ", "++++-|~u")
 

@@ -12,8 +12,6 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.management import Management, management_address
 from flowctl.cli.frame.output import emit, emit_styled, grid, show_object, show_table
 from flowctl.cli.frame.session import CONNECT_TIMEOUT, Session, session_of
-from flowctl.features.monitoring.rules import server_findings
-from flowctl.features.monitoring.services import doctor, status
 from flowctl.features.monitoring.services.status import Status
 from flowctl.features.monitoring.services.why import why as find_why
 from flowctl.model.addresses import address_of
@@ -22,9 +20,11 @@ from flowctl.output.render.basics.table import to_document
 from flowctl.output.render.cluster import fleet as fleet_views
 from flowctl.output.render.cluster.health import findings, reasons
 from flowctl.output.render.networks import flow_tables as flow_views
-from flowctl.services.cluster import reserved
 from flowctl.services.control import Control, open_control
 from flowctl.services.object_names import refuse_unknown
+lazy from flowctl.features.monitoring.rules import server_findings
+lazy from flowctl.features.monitoring.services import doctor, status
+lazy from flowctl.services.cluster import reserved
 
 status_app = command_app()
 why_app = command_app()

@@ -23,7 +23,6 @@ from flowctl.cli.frame.watch import text, watch_all
 from flowctl.errors import InvalidInput
 from flowctl.features.monitoring.pages.hosts import read_host_table
 from flowctl.features.monitoring.pages.task_loads import TaskTable
-from flowctl.features.monitoring.services import queue_rates, resource_usage
 from flowctl.features.monitoring.text.queue_rates import levels
 from flowctl.features.monitoring.text.top import loads
 from flowctl.model.summaries import QueueRates
@@ -32,6 +31,8 @@ from flowctl.output.render.basics.columns import sort_table
 from flowctl.output.render.basics.table import Table
 from flowctl.services.control import Control
 from flowctl.services.object_names import refuse_unknown
+lazy from flowctl.features.monitoring.commands.charts import show_charts
+lazy from flowctl.features.monitoring.services import queue_rates, resource_usage
 
 app = command_app()
 
@@ -65,8 +66,6 @@ def top(
         raise InvalidInput("give an object or --ran-by, not both")
     what = f"version/{ran_by}" if ran_by else what
     if "/" in what:
-        from flowctl.features.monitoring.commands.charts import show_charts
-
         with session_of(ctx).control() as control:
             show_charts(control, what, since, session_of(ctx).flags, follow=follow)
         return

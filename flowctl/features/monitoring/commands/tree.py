@@ -11,12 +11,12 @@ from flowctl.cli.frame.parameters import Watch
 from flowctl.cli.frame.session import session_of
 from flowctl.cli.frame.watch import watch
 from flowctl.errors import NotFound
-from flowctl.features.monitoring.services import trees
 from flowctl.features.monitoring.text.trees import table
 from flowctl.output.render.basics.kinds import kind_of
 from flowctl.output.render.basics.table import Table
 from flowctl.services.control import Control
 from flowctl.services.object_names import refuse_unknown, scope, words
+lazy from flowctl.features.monitoring.services import trees
 
 app = command_app()
 

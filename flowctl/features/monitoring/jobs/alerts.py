@@ -20,15 +20,12 @@ from flowctl.features.alerts.rules.alerts import (
     judge,
 )
 from flowctl.features.alerts.rules.reminders import Reminders
-from flowctl.features.alerts.services import alerts
 from flowctl.features.monitoring.jobs.event_adaptors import Adaptors
 from flowctl.features.monitoring.jobs.failed_runs import FailedRunMeter
 from flowctl.features.monitoring.jobs.server_members import MemberMeter
 from flowctl.features.monitoring.jobs.stalls import StallMeter
 from flowctl.features.monitoring.jobs.stats import agent_values
 from flowctl.features.monitoring.jobs.stranded import StrandedMeter
-from flowctl.features.monitoring.rules import backup_findings
-from flowctl.features.monitoring.services import certificates, checks, task_failures
 from flowctl.features.monitoring.services.certificates import Certificate
 from flowctl.model.addresses import QueueName, is_dead, network_of, split_queue
 from flowctl.model.cluster.alerts import METRICS, Alert, Rule
@@ -40,13 +37,16 @@ from flowctl.model.networks.flow import Processor, Socket
 from flowctl.model.networks.nodes import HOLDING
 from flowctl.model.networks.schedule import Catchup
 from flowctl.model.states import AgentStatus, Desired
-from flowctl.planning import extension_findings, findings, rollout_reports, socket_state
 from flowctl.planning.rates import DepthHistory, seconds_until_full
 from flowctl.planning.schedule import next_due
 from flowctl.services.calls.rollout_remedies import has_calls_to_retry
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows
 from flowctl.services.leader.snapshot import Snapshot, SnapshotReader
+lazy from flowctl.features.alerts.services import alerts
+lazy from flowctl.features.monitoring.rules import backup_findings
+lazy from flowctl.features.monitoring.services import certificates, checks, task_failures
+lazy from flowctl.planning import extension_findings, findings, rollout_reports, socket_state
 
 log = logging.getLogger(__name__)
 

@@ -20,17 +20,18 @@ from flowctl.base.failpoints import reach
 from flowctl.base.system import entry_points
 from flowctl.base.system.backoff import Backoff
 from flowctl.errors import Conflict, FlowError, Misconfigured, Unavailable
-from flowctl.features.alerts.services import channel_sources
 from flowctl.features.alerts.services.channel_sources import FOR_ALERTS, GROUP, ChannelSource
 from flowctl.features.monitoring.jobs import event_sinks, otlp
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.alerts import AlertChange, StoredChannel
 from flowctl.model.ids import derived_id, new_id
-from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
-from flowctl.services.records import stream
 from flowctl.services.records.stream import EventFilter
+lazy from flowctl.features.alerts.services import channel_sources
+lazy from flowctl.features.alerts.services.alert_messages import compose, compose_test
+lazy from flowctl.services.cluster import obstacles
+lazy from flowctl.services.records import stream
 
 if TYPE_CHECKING:
     from flowctl.features.alerts.services.alert_channels import Channel, WatchdogChannel
@@ -198,8 +199,6 @@ class AlertAdaptor(Adaptor):
 
     def send_test(self, requester: str) -> str:
         """Send a test message; return why it did not reach everybody, or nothing."""
-        from flowctl.features.alerts.services.alert_messages import compose_test
-
         try:
             channel = self._open()
             message = compose_test(requester, channel.options.name, self._control.clock.now())
@@ -256,8 +255,6 @@ class AlertAdaptor(Adaptor):
         If a new group certainly has not arrived, the position returns to `start`, so that the next
         attempt includes later changes. After `RuntimeError` or `Unavailable`, it may have arrived.
         """
-        from flowctl.features.alerts.services.alert_messages import compose
-
         message = compose(group, channel.options.name)
         key = derived_id(channel.identity, str(group[-1].id), group[-1].at.isoformat())
         try:

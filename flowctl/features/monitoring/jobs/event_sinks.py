@@ -7,6 +7,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import msgspec
+lazy import requests
 
 from flowctl.base.system.backoff import Backoff
 from flowctl.base.system.polling import poll
@@ -43,8 +44,6 @@ def _append(file: FileIO, lines: bytes) -> None:
 
 def to_webhook(url: str, documents: Sequence[dict[str, Any]]) -> None:
     """Post documents as JSON lines to the URL after `webhook+`; any status below 300 is success."""
-    import requests  # slow to import, and few clusters have a webhook
-
     place = url.removeprefix("webhook+")
     body = b"".join(msgspec.json.encode(document) + b"\n" for document in documents)
     reason = ""

@@ -3,8 +3,8 @@
 from math import inf
 
 from flowctl.features.alerts.rules.alerts import Subject
-from flowctl.features.monitoring.services import checks
 from flowctl.services.control import Control
+lazy from flowctl.features.monitoring.services import checks
 
 _REST_FACTOR = 20
 """A search may examine many runs, so the next one follows only after so many times as long."""

@@ -16,6 +16,7 @@ from typing import Any
 from urllib.parse import unquote, urlsplit
 
 import msgspec
+lazy import requests
 
 from flowctl.base.config import tls
 from flowctl.errors import Unavailable
@@ -176,8 +177,6 @@ def _exporter_option(name: str, variables: Mapping[str, str] = environ) -> str:
 
 
 def _post_spans(endpoint: str, spans: Sequence[tuple[Mapping[str, Any], Span]]) -> None:
-    import requests  # slow to import, and few clusters export traces
-
     body = msgspec.json.encode(_request_body(spans))
     headers = dict(_pairs(_exporter_option("HEADERS"))) | {"Content-Type": "application/json"}
     if _exporter_option("COMPRESSION") == "gzip":

@@ -7,14 +7,14 @@ from math import inf
 from flowctl.base.daemons.time_scale import scaled
 from flowctl.errors import FlowError
 from flowctl.features.alerts.rules.alerts import Subject
-from flowctl.features.monitoring.rules import server_findings
-from flowctl.features.monitoring.services import servers
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.servers import RABBITMQ, STANDBY, Member
 from flowctl.model.states import AgentStatus
-from flowctl.services.access import accounts
 from flowctl.services.control import Control
-from flowctl.services.queues import broker_policies
+lazy from flowctl.features.monitoring.rules import server_findings
+lazy from flowctl.features.monitoring.services import servers
+lazy from flowctl.services.access import accounts
+lazy from flowctl.services.queues import broker_policies
 
 log = logging.getLogger(__name__)
 

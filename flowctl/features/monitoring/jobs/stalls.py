@@ -19,7 +19,6 @@ from msgspec.structs import replace
 from flowctl.broker.base import Depth
 from flowctl.features.alerts.rules.alert_rules import NO_PROGRESS
 from flowctl.features.alerts.rules.alerts import Subject
-from flowctl.features.monitoring.rules import queue_waits
 from flowctl.features.monitoring.rules.queue_waits import QueueConsumer
 from flowctl.features.monitoring.rules.stalls import (
     BLOCKING,
@@ -30,7 +29,6 @@ from flowctl.features.monitoring.rules.stalls import (
     is_excused,
     long_calls,
 )
-from flowctl.features.monitoring.services import usual_durations
 from flowctl.model.addresses import QueueName, queue_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
@@ -39,10 +37,12 @@ from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.fleet import LongCall, Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus
-from flowctl.planning import socket_state
 from flowctl.services.control import Control
 from flowctl.services.leader.snapshot import Snapshot
-from flowctl.services.waits import waits
+lazy from flowctl.features.monitoring.rules import queue_waits
+lazy from flowctl.features.monitoring.services import usual_durations
+lazy from flowctl.planning import socket_state
+lazy from flowctl.services.waits import waits
 
 Key = tuple[str, str]
 """Network and name of a processor."""

@@ -27,12 +27,13 @@ from flowctl.model.addresses import QueueName, network_of, processor_of, whole_q
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.states import WorkerStatus
-from flowctl.planning import findings
-from flowctl.services.access import accounts
 from flowctl.services.control import Control
 from flowctl.services.leader.quiet_queues import is_free
 from flowctl.services.leader.snapshot import Snapshot
-from flowctl.services.queues import backlog
+lazy from flowctl.broker.rabbit.management.management import RabbitAccounts
+lazy from flowctl.planning import findings
+lazy from flowctl.services.access import accounts
+lazy from flowctl.services.queues import backlog
 
 EVERY = 30.0
 """Seconds between two searches."""
@@ -145,8 +146,6 @@ class StrandedMeter:
             yield ("processor", *key, "stranded_messages"), reading if is_stranded else _UNKNOWN
 
     def _unacknowledged(self) -> Mapping[str, int]:
-        from flowctl.broker.rabbit.management.management import RabbitAccounts
-
         settings = self._control.settings
         url = passwords.renew_url(settings.paths.passwords, settings.broker)
         try:

@@ -11,7 +11,7 @@ from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.waits import Wait
 from flowctl.model.cluster.evidence import Sides
 from flowctl.model.summaries import Trend
-from flowctl.planning import rates
+lazy from flowctl.planning import rates
 
 SILENT = "silent"
 """The status of a processor whose agents send no heartbeats."""

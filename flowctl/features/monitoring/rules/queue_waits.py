@@ -21,7 +21,7 @@ from flowctl.features.monitoring.rules.stalls import (
 from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.fleet import QueueWait, Worker
 from flowctl.model.networks.flow import Processor
-from flowctl.planning import findings, socket_state
+lazy from flowctl.planning import findings, socket_state
 
 
 class QueueConsumer(Struct, frozen=True, kw_only=True):

@@ -10,7 +10,6 @@ from datetime import datetime, timedelta
 
 from msgspec import structs
 
-from flowctl.features.alerts.services import alerts
 from flowctl.features.monitoring.rules.folded_graphs import totals
 from flowctl.features.monitoring.rules.live import (
     SILENT,
@@ -21,7 +20,7 @@ from flowctl.features.monitoring.rules.live import (
     with_state,
     with_sum,
 )
-from flowctl.features.monitoring.services import flow_graphs, send_rates
+from flowctl.features.monitoring.services import send_rates
 from flowctl.features.monitoring.services.flow_graphs import FlowMeter, Reading, group_by
 from flowctl.features.monitoring.services.task_failures import FailureMeter, Failures
 from flowctl.model.addresses import QueueName, SocketName, dead_queue, queue_of
@@ -32,12 +31,14 @@ from flowctl.model.cluster.evidence import Sides
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Socket, Topology
 from flowctl.model.networks.naming import with_queue
-from flowctl.planning import rollout_reports, socket_state
 from flowctl.planning.findings import BRIEF_JOIN, silent_agent
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from flowctl.services.queues import stored_calls
-from flowctl.services.waits import waits
+lazy from flowctl.features.alerts.services import alerts
+lazy from flowctl.features.monitoring.services import flow_graphs
+lazy from flowctl.planning import rollout_reports, socket_state
+lazy from flowctl.services.cluster import fleet
+lazy from flowctl.services.queues import stored_calls
+lazy from flowctl.services.waits import waits
 
 STEP = 5.0
 """Seconds per value of a history."""

@@ -14,9 +14,11 @@ from pathlib import Path
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from msgspec import Struct
+lazy from cryptography.x509 import load_der_x509_certificate, load_pem_x509_certificate
 
 from flowctl.base.config.addresses import nodes_of
 from flowctl.base.config.settings import Settings
+lazy from flowctl.broker.rabbit.address import parameters_of, tls_files
 
 CONNECT_TIMEOUT = 5.0
 """Seconds for a server to respond."""
@@ -90,8 +92,6 @@ def _of_database(url: str) -> Iterator[Certificate | _Unreachable]:
 
 
 def _of_broker(url: str) -> Iterator[Certificate | _Unreachable]:
-    from flowctl.broker.rabbit.address import parameters_of, tls_files
-
     is_verified, client_files = tls_files(url)
     if client_files:
         yield from _of_file("broker", client_files[0])
@@ -112,8 +112,6 @@ def _load(context: ssl.SSLContext, certificate: str, key: str | None) -> None:
 
 
 def _of_file(owner: str, file: str) -> Iterator[Certificate]:
-    from cryptography.x509 import load_pem_x509_certificate
-
     try:
         certificate = load_pem_x509_certificate(Path(file).read_bytes())
     except OSError, ValueError:
@@ -134,8 +132,6 @@ def _of_server(
 
     `name` is the one to request, if it is not that of the host.
     """
-    from cryptography.x509 import load_der_x509_certificate
-
     # The certificate is only read: an expired one must not end the handshake.
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

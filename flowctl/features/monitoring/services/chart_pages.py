@@ -4,7 +4,6 @@ from collections.abc import Callable, Collection
 from functools import cache
 
 from flowctl.errors import NotFound
-from flowctl.features.monitoring.services import metrics, result_values
 from flowctl.model.addresses import split_name
 from flowctl.model.cluster.charts import CHARTS, Chart
 from flowctl.model.cuts import Bounded
@@ -13,7 +12,8 @@ from flowctl.model.networks.pages import Pin
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import plugs, sockets
-from flowctl.services.queues import queues
+lazy from flowctl.features.monitoring.services import metrics, result_values
+lazy from flowctl.services.queues import queues
 
 _FINDERS: dict[str, Callable[[Control, str], Processor | Socket | Plug]] = {
     "processor": processors.find,

@@ -25,19 +25,6 @@ from flowctl.features.alerts.rules.alert_rules import (
     STRANDED_CALLS,
     STRANDED_MESSAGES,
 )
-from flowctl.features.alerts.services import alerts
-from flowctl.features.monitoring.rules import (
-    backup_findings,
-    daemon_findings,
-    executor_findings,
-    server_findings,
-    stalls,
-)
-from flowctl.features.monitoring.services import (
-    keyed_schedule_checks,
-    task_failures,
-    usual_durations,
-)
 from flowctl.features.monitoring.services.flow_graphs import group_by
 from flowctl.features.monitoring.services.task_failures import Failures, Task
 from flowctl.model.addresses import (
@@ -64,15 +51,30 @@ from flowctl.model.networks.schedule import Catchup, Overlap
 from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import DeploymentStatus
 from flowctl.model.summaries import QueueRow
-from flowctl.planning import findings, liveness, load_findings, rollout_reports, socket_state
-from flowctl.services.access import accounts
-from flowctl.services.calls import remedies, run_states, unhandled_failures
-from flowctl.services.cluster import extensions, fleet, health, obstacles
 from flowctl.services.control import Control
-from flowctl.services.networks import unfinished_removals
 from flowctl.services.object_names import scope, unknown_network_error
-from flowctl.services.queues import outdated_queues, queues
-from flowctl.services.waits import blocked_messages
+lazy from flowctl.features.alerts.services import alerts
+lazy from flowctl.features.monitoring.rules import (
+    backup_findings,
+    daemon_findings,
+    executor_findings,
+    server_findings,
+    stalls,
+)
+lazy from flowctl.features.monitoring.services import (
+    keyed_schedule_checks,
+    task_failures,
+    usual_durations,
+)
+lazy from flowctl.planning import findings, liveness, load_findings, rollout_reports, socket_state
+lazy from flowctl.services.access import accounts
+lazy from flowctl.services.calls import remedies, run_states, unhandled_failures
+lazy from flowctl.services.cluster import extensions, fleet, health, obstacles
+lazy from flowctl.services.editing.library import find_outdated
+lazy from flowctl.services.networks import unfinished_removals
+lazy from flowctl.services.networks.outdated_copies import check as check_outdated_copies
+lazy from flowctl.services.queues import outdated_queues, queues
+lazy from flowctl.services.waits import blocked_messages
 
 _LONG_TRANSACTION = 60.0
 _SKEW = 5.0
@@ -549,9 +551,7 @@ def _library(observation: Observation) -> Iterator[Finding]:
         if processor.spec.library
     }
     if processors:
-        from flowctl.services.editing import library  # loads the recipe parser
-
-        for outdated in library.find_outdated(observation.control, processors.values()):
+        for outdated in find_outdated(observation.control, processors.values()):
             yield findings.about(processors[outdated.address], outdated.text, outdated.remedy)
 
 
@@ -560,10 +560,8 @@ def _copies(observation: Observation) -> Iterator[Finding]:
     if users := {
         processor.network for processor in observation.processors if processor.spec.network
     }:
-        from flowctl.services.networks import outdated_copies
-
         yield from filter(
-            None, (outdated_copies.check(observation.control, name) for name in sorted(users))
+            None, (check_outdated_copies(observation.control, name) for name in sorted(users))
         )
 
 

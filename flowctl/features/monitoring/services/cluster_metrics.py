@@ -19,7 +19,6 @@ from prometheus_client.registry import Collector
 
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
-from flowctl.features.monitoring.services import task_failures
 from flowctl.model.addresses import QueueName, SocketName, processor_of, short_name_of, socket_name
 from flowctl.model.calls.call_totals import (
     CAUGHT,
@@ -36,10 +35,11 @@ from flowctl.model.networks.flow import Processor, Track
 from flowctl.model.states import GONE, AgentStatus, CallStatus
 from flowctl.model.summaries import QueueRow
 from flowctl.planning.desired_concurrency import target_concurrency
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog, queues
-from flowctl.services.waits import waits
+lazy from flowctl.features.monitoring.services import task_failures
+lazy from flowctl.services.cluster import fleet
+lazy from flowctl.services.queues import backlog, queues
+lazy from flowctl.services.waits import waits
 
 _RECORDED = {Track.ALL: OUTCOMES, Track.ERRORS: OUTCOMES[1:], Track.NONE: OUTCOMES[1:]}
 """The outcomes that are recorded, and therefore counted."""

@@ -17,27 +17,27 @@ from flowctl.base.distributions import CLIENT, CLUSTER
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, Unavailable
 from flowctl.features.alerts.rules import channel_findings
-from flowctl.features.alerts.services import stored_channels
 from flowctl.features.hosts.rules.servers import system_upgrade
-from flowctl.features.monitoring.rules import backup_findings, disk_forecast, server_findings
 from flowctl.features.monitoring.rules.daemon_findings import RELEASES
-from flowctl.features.monitoring.services import certificates, checks, servers
 from flowctl.features.monitoring.services.supported_releases import find_release
 from flowctl.model.cluster.access import Right, Role
 from flowctl.model.cluster.backups import last_good
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Lease, SchedulerRole
 from flowctl.model.states import GONE, AgentStatus
-from flowctl.planning import findings
 from flowctl.planning.shortage import why_forbidden
-from flowctl.services.access import accounts, shared_broker
-from flowctl.services.cluster import connections, fleet, obstacles
 from flowctl.services.control import Control
-from flowctl.services.daemons import distribution, local_daemons
-from flowctl.services.maintenance import missing_credentials
-from flowctl.services.queues import broker_policies, queues
-from flowctl.services.records import growth, retention
 from flowctl.state.db.drivers import NOT_CHECKED
+lazy from flowctl.features.alerts.services import stored_channels
+lazy from flowctl.features.monitoring.rules import backup_findings, disk_forecast, server_findings
+lazy from flowctl.features.monitoring.services import certificates, checks, servers
+lazy from flowctl.planning import findings
+lazy from flowctl.services.access import accounts, shared_broker
+lazy from flowctl.services.cluster import connections, fleet, obstacles
+lazy from flowctl.services.daemons import distribution, local_daemons
+lazy from flowctl.services.maintenance import missing_credentials
+lazy from flowctl.services.queues import broker_policies, queues
+lazy from flowctl.services.records import growth, retention
 
 _LOW_DISK = 1024**3
 MOST_TRIED = 10

@@ -19,7 +19,6 @@ from msgspec import structs
 from flowctl.base.text.formatting import plural
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound
-from flowctl.features.monitoring.rules import stalls
 from flowctl.features.monitoring.rules.bottleneck import (
     Limit,
     PlugRate,
@@ -31,7 +30,6 @@ from flowctl.features.monitoring.rules.build import Graph, VertexKind, around, b
 from flowctl.features.monitoring.rules.folded_graphs import fold_copies, totals
 from flowctl.features.monitoring.rules.live import Overlay, PlugLive, ProcessorLive
 from flowctl.features.monitoring.rules.tasks import as_tasks, card_name
-from flowctl.features.monitoring.services import recent_paces
 from flowctl.model.addresses import (
     QueueName,
     SocketReference,
@@ -49,12 +47,14 @@ from flowctl.model.networks.flow import Plug, Processor, Socket, Topology, Track
 from flowctl.model.networks.limits import RateScope
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus
-from flowctl.planning import rates, socket_state
 from flowctl.planning.desired_concurrency import target_concurrency
-from flowctl.recipe.syntax import expression
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog
-from flowctl.services.waits import waits
+lazy from flowctl.features.monitoring.rules import stalls
+lazy from flowctl.features.monitoring.services import recent_paces
+lazy from flowctl.planning import rates, socket_state
+lazy from flowctl.recipe.syntax import expression
+lazy from flowctl.services.queues import backlog
+lazy from flowctl.services.waits import waits
 
 SPAN = 20.0
 """The time range of rates in seconds; shorter for a flow that has just started."""

@@ -8,11 +8,11 @@ from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import Desired
 from flowctl.model.summaries import NetworkRow, QueueRow, count_backlog
-from flowctl.services.cluster import locks
 from flowctl.services.cluster.health import check_desired
 from flowctl.services.control import Control
-from flowctl.services.networks import unfinished_removals
-from flowctl.services.queues import queues
+lazy from flowctl.services.cluster import locks
+lazy from flowctl.services.networks import unfinished_removals
+lazy from flowctl.services.queues import queues
 
 
 def list_flows(control: Control, network: str = "") -> list[NetworkRow]:

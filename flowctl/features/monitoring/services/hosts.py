@@ -6,15 +6,15 @@ from contextlib import suppress
 from socket import gethostname
 
 from flowctl.errors import Denied
-from flowctl.features.monitoring.rules import host_roles
 from flowctl.features.monitoring.rules.host_roles import HostListing
-from flowctl.features.monitoring.services import metrics
 from flowctl.model.cluster.backups import BackupRecord, nightly_of
 from flowctl.model.cluster.servers import Member
 from flowctl.model.networks.reservations import Offer
 from flowctl.model.summaries import HostRow
-from flowctl.services.cluster import fleet, reserved
 from flowctl.services.control import Control
+lazy from flowctl.features.monitoring.rules import host_roles
+lazy from flowctl.features.monitoring.services import metrics
+lazy from flowctl.services.cluster import fleet, reserved
 
 _POINTS = 45
 

@@ -19,8 +19,8 @@ from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cuts import Bounded, Cut
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.stored_schedules import ALL_KEYS, ScheduleFilter, StoredSchedule
-from flowctl.planning import socket_state
 from flowctl.services.control import Control
+lazy from flowctl.planning import socket_state
 
 _MOST_CHECKED = 10
 """The schedules for which a holding run is looked for."""

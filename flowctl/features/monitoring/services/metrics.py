@@ -33,10 +33,10 @@ from flowctl.model.cluster.charts import (
 )
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.summaries import QueueRow
-from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
-from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import resolve_version
+lazy from flowctl.services.cluster import fleet, processors
+lazy from flowctl.services.queues import queues
 
 RECENT = 15.0
 """How many minutes charts show by default."""

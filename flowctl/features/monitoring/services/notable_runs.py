@@ -6,7 +6,7 @@ from flowctl.model.calls.runs import RunStatus
 from flowctl.model.cuts import Cut, at_limit
 from flowctl.model.listed_runs import ListedRun
 from flowctl.services.control import Control
-from flowctl.services.runs import run_list
+lazy from flowctl.services.runs import run_list
 
 ROWS = 20
 _LEAST_FAILED = 3

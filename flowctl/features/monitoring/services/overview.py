@@ -4,12 +4,12 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from flowctl.features.monitoring.services import checks, flows, metrics, queue_rates, servers
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.summaries import Overview, urgency
 from flowctl.services.control import Control
-from flowctl.services.queues import stored_calls
+lazy from flowctl.features.monitoring.services import checks, flows, metrics, queue_rates, servers
+lazy from flowctl.services.queues import stored_calls
 
 _POINTS = 60
 

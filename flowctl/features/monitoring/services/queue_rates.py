@@ -12,12 +12,12 @@ from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Topology
 from flowctl.model.networks.naming import with_queue
 from flowctl.model.summaries import QueueRates, QueueRow, Trend, urgency
-from flowctl.planning import findings
 from flowctl.services.control import Control
-from flowctl.services.networks import networks
 from flowctl.services.object_names import scope
-from flowctl.services.queues import queues
-from flowctl.services.waits import blocked_messages, waits
+lazy from flowctl.planning import findings
+lazy from flowctl.services.networks import networks
+lazy from flowctl.services.queues import queues
+lazy from flowctl.services.waits import blocked_messages, waits
 
 Measured = Sequence[tuple[Topology, flow_graphs.Reading]]
 """Networks with their current numbers."""

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.model.summaries import ProcessorLoad, QueueRates, count_backlog
-from flowctl.services.cluster import processors
 from flowctl.services.control import Control
+lazy from flowctl.services.cluster import processors
 
 
 def loads(control: Control, rates: Iterable[QueueRates]) -> list[ProcessorLoad]:

@@ -14,9 +14,9 @@ from flowctl.model.addresses import NO_SOCKET, SocketName, short_name_of, socket
 from flowctl.model.cluster.charts import Chart, Series, Unit
 from flowctl.model.cuts import Bounded, Cut
 from flowctl.portable.formats.unset_marks import without_marks
-from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
+lazy from flowctl.services.cluster import processors
+lazy from flowctl.services.networks import sockets
 
 _CALLS = 2000
 """Maximum number of results, and of emitted values, that are read."""

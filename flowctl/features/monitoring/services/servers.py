@@ -22,7 +22,6 @@ from flowctl.base.clock import SystemClock, within
 from flowctl.base.config import passwords
 from flowctl.base.config.addresses import nodes_of
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, StateMissing
-from flowctl.features.monitoring.rules import members, server_findings
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.servers import (
     ETCD,
@@ -36,7 +35,9 @@ from flowctl.model.cluster.servers import (
     member_host,
 )
 from flowctl.services.control import Control, LazyBroker
-from flowctl.services.queues import broker_policies, queues
+lazy from flowctl.broker.rabbit.management.management import RabbitAccounts
+lazy from flowctl.features.monitoring.rules import members, server_findings
+lazy from flowctl.services.queues import broker_policies, queues
 
 QUICK = 1.5
 THOROUGH = 4.0
@@ -100,7 +101,6 @@ def check_replicas(
     """Return the queues of flowctl that lack a replica; none if they cannot be read in time."""
     if management is None or len(nodes) < 2:
         return []
-    from flowctl.broker.rabbit.management.management import RabbitAccounts
 
     url = passwords.renew_url(control.settings.paths.passwords, control.settings.broker)
     try:
@@ -257,8 +257,6 @@ def _begin_broker(
 
 
 def _read_nodes(control: Control, management: str, timeout: float) -> list[BrokerNode] | FlowError:
-    from flowctl.broker.rabbit.management.management import RabbitAccounts
-
     url = passwords.renew_url(control.settings.paths.passwords, control.settings.broker)
     try:
         return RabbitAccounts(url, management, timeout).nodes()

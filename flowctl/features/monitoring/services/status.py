@@ -6,7 +6,6 @@ from msgspec import Struct
 
 from flowctl.base.text.formatting import harmless
 from flowctl.errors import Denied
-from flowctl.features.monitoring.services import checks, servers
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.waits import Wait
 from flowctl.model.cluster.backups import BackupRecord, last_good
@@ -18,10 +17,11 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import count_backlog
 from flowctl.planning.findings import PROGRESS
-from flowctl.services.cluster import locks
 from flowctl.services.control import Control
-from flowctl.services.queues import broker_policies
-from flowctl.services.waits import blocked_messages, waits
+lazy from flowctl.features.monitoring.services import checks, servers
+lazy from flowctl.services.cluster import locks
+lazy from flowctl.services.queues import broker_policies
+lazy from flowctl.services.waits import blocked_messages, waits
 
 _MANAGEMENT_TIMEOUT = 1.0
 """Seconds; a firewall may drop the requests."""

@@ -21,7 +21,7 @@ from flowctl.model.networks.naming import with_queue
 from flowctl.model.networks.nodes import SOURCELESS
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
-from flowctl.state.calls import recent_failures
+lazy from flowctl.state.calls import recent_failures
 
 Task = tuple[str, SocketName]
 """A network and one of its sockets."""

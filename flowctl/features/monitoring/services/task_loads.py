@@ -11,7 +11,6 @@ from datetime import datetime, timedelta
 
 from msgspec.structs import replace
 
-from flowctl.features.monitoring.rules import task_usage
 from flowctl.features.monitoring.rules.live import SILENT, STALLED, PlugLive, ProcessorLive
 from flowctl.features.monitoring.services.card_numbers import CardMeter
 from flowctl.features.monitoring.services.flow_graphs import Reading, group_by
@@ -27,8 +26,9 @@ from flowctl.model.networks.naming import with_queue
 from flowctl.model.summaries import TaskLoad
 from flowctl.portable.tasks.application_names import is_for_other_tasks
 from flowctl.services.control import Control
-from flowctl.services.networks import networks
 from flowctl.services.object_names import scope
+lazy from flowctl.features.monitoring.rules import task_usage
+lazy from flowctl.services.networks import networks
 
 RECENT = timedelta(minutes=5)
 """The period of failures, percentiles, CPU time and peak memory."""

@@ -7,18 +7,19 @@ from functools import cached_property
 from flowctl.base.text.formatting import duration, with_article
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.features.monitoring.rules.live import PlugLive
-from flowctl.features.monitoring.services import flow_graphs, queue_rates
+from flowctl.features.monitoring.services import flow_graphs
 from flowctl.model.addresses import QueueName, address_of, processor_of
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket, Topology, schedule_text
 from flowctl.model.networks.naming import resolve_target
 from flowctl.model.summaries import TreeItem
 from flowctl.planning.desired_concurrency import ready_concurrency
-from flowctl.services import object_names
-from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
-from flowctl.services.networks import networks, plugs, sockets
-from flowctl.services.queues import queues
+lazy from flowctl.features.monitoring.services import queue_rates
+lazy from flowctl.services import object_names
+lazy from flowctl.services.cluster import fleet, processors
+lazy from flowctl.services.networks import networks, plugs, sockets
+lazy from flowctl.services.queues import queues
 
 KINDS = ("network", "processor", "socket", "plug", "queue", "task", "worker", "agent", "node")
 """The kinds that have a tree."""

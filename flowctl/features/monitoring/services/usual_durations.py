@@ -2,11 +2,11 @@
 
 from functools import partial
 
-from flowctl.features.monitoring.rules import stalls
 from flowctl.model.addresses import queue_of, split_queue
 from flowctl.model.cluster.fleet import LongCall
 from flowctl.model.networks.flow import Processor
 from flowctl.services.control import Control
+lazy from flowctl.features.monitoring.rules import stalls
 
 
 def longest(

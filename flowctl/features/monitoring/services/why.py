@@ -10,8 +10,6 @@ from msgspec.structs import replace
 
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import NotFound
-from flowctl.features.monitoring.rules import stalls
-from flowctl.features.monitoring.services import checks, queue_rates
 from flowctl.features.monitoring.services.checks import Observation
 from flowctl.model.addresses import QueueName, address_of, dead_queue, has_socket, is_dead
 from flowctl.model.calls.call_queries import CallFilter
@@ -21,15 +19,17 @@ from flowctl.model.cuts import MOST_COUNTED
 from flowctl.model.networks.embedding import copies_of
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.model.states import CallStatus, DeploymentStatus
-from flowctl.planning import findings, socket_state
 from flowctl.planning.extension_findings import EXTENSIONS
 from flowctl.planning.health import progress
-from flowctl.services import object_names
-from flowctl.services.cluster import extensions, fleet, locks, processors, running_calls
 from flowctl.services.control import Control
-from flowctl.services.networks import edited_files, sockets
-from flowctl.services.queues import backlog_tags
-from flowctl.services.waits import waits
+lazy from flowctl.features.monitoring.rules import stalls
+lazy from flowctl.features.monitoring.services import checks, queue_rates
+lazy from flowctl.planning import findings, socket_state
+lazy from flowctl.services import object_names
+lazy from flowctl.services.cluster import extensions, fleet, locks, processors, running_calls
+lazy from flowctl.services.networks import edited_files, sockets
+lazy from flowctl.services.queues import backlog_tags
+lazy from flowctl.services.waits import waits
 
 _UNBLOCK = "all async calls wait for it: use `await`, `asyncio.to_thread`, or a plain `def`"
 

@@ -9,7 +9,7 @@ from flowctl.model.listed_runs import ListedRun
 from flowctl.output.render.basics.lines import cut_off, line
 from flowctl.output.render.basics.text_width import pad, size
 from flowctl.output.render.basics.tones import Tone, tone_of
-from flowctl.output.render.calls import run_lists
+lazy from flowctl.output.render.calls import run_lists
 
 
 def approvals(count: int, open_key: str) -> list[Item]:

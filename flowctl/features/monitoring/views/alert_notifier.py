@@ -8,17 +8,17 @@ from collections.abc import Sequence
 from functools import partial
 
 from flowctl.errors import FlowError
-from flowctl.features.alerts.services import alerts
-from flowctl.features.monitoring.services import checks, overview, servers
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.networks.words import OF_RECIPES
 from flowctl.model.summaries import Overview
 from flowctl.output.render.basics.tones import Tone
-from flowctl.services import object_names
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.tui.commands.rights import denied_actions
 from flowctl.tui.core.screen_protocols import PartScreen
+lazy from flowctl.features.alerts.services import alerts
+lazy from flowctl.features.monitoring.services import checks, overview, servers
+lazy from flowctl.services import object_names
+lazy from flowctl.services.cluster import fleet
 
 PERIOD = 5.0
 """Seconds between two reads."""

@@ -1,14 +1,14 @@
 """The action that shows the bottleneck of a network in its graph."""
 
 from flowctl.features.monitoring.rules.tasks import no_bottleneck
-from flowctl.features.monitoring.services import flow_graphs
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.services.networks import networks
 from flowctl.tui.commands.navigation import Navigation
 from flowctl.tui.core.actions import Action, Binder, Group
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
+lazy from flowctl.features.monitoring.services import flow_graphs
+lazy from flowctl.services.networks import networks
 
 _LIMITED = frozenset({"network", "processor", "socket", "plug", "worker", "deployment"})
 """Kinds of objects for which a bottleneck can be shown."""

@@ -7,15 +7,15 @@ from collections.abc import Mapping
 from functools import partial
 
 from flowctl.errors import FlowError
-from flowctl.features.monitoring.services import overview
 from flowctl.features.monitoring.text.clusters import Cluster, clusters
 from flowctl.output.render.basics.listing import board
 from flowctl.output.render.basics.tones import Tone
-from flowctl.services.access import contexts
 from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, ThreadPool
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.view_history import ViewLocation
+lazy from flowctl.features.monitoring.services import overview
+lazy from flowctl.services.access import contexts
 
 _DRAWING_DELAY = 0.2
 """Seconds for which readings are collected, because each drawing renders all clusters."""

@@ -19,22 +19,11 @@ from flowctl.model.summaries import FailedCall, FailureGroup
 from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.listing import Board, Row, board
 from flowctl.output.render.basics.tones import Tone
-from flowctl.output.render.calls import failed_call
 from flowctl.output.render.calls.failures import cause_lines
 from flowctl.output.render.calls.failures import failures as table
-from flowctl.services.calls import (
-    activity,
-    earlier_replays,
-    failures,
-    handled_failures,
-)
 from flowctl.services.control import Control
-from flowctl.services.networks import task_names
 from flowctl.services.operations import Danger
-from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import describe_left_out
-from flowctl.services.records import tags
-from flowctl.services.runs import removed_failures
 from flowctl.tui.core.actions import Action, Effect, change
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import warning_lines
@@ -45,6 +34,12 @@ from flowctl.tui.core.selector_terms import Selectors, split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.views.calls import retry_all
+lazy from flowctl.output.render.calls import failed_call
+lazy from flowctl.services.calls import activity, earlier_replays, failures, handled_failures
+lazy from flowctl.services.networks import task_names
+lazy from flowctl.services.queues import queues
+lazy from flowctl.services.records import tags
+lazy from flowctl.services.runs import removed_failures
 
 _NAMED_MESSAGES = 3
 

@@ -1,12 +1,12 @@
 """The list of networks with their health."""
 
-from flowctl.features.monitoring.services import flows
 from flowctl.features.monitoring.text.network_health import flows as flows_view
 from flowctl.output.presenters import wording
 from flowctl.output.render.basics.listing import Board, board
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
+lazy from flowctl.features.monitoring.services import flows
 
 
 class Networks(ListView):

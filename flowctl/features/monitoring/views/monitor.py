@@ -12,7 +12,6 @@ from textual import events
 from textual.geometry import Region
 
 from flowctl.base.text.formatting import plural, with_article
-from flowctl.features.monitoring.services import chart_pages
 from flowctl.features.monitoring.services.metrics import SampleCache
 from flowctl.features.monitoring.text import stats
 from flowctl.features.monitoring.views import chart_grid
@@ -24,7 +23,7 @@ from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.lines import line as text_line
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.services.networks import networks, pages
+from flowctl.services.networks import pages
 from flowctl.services.operations import Danger
 from flowctl.tui.core.actions import Action, Binder, Effect, Group, command, on
 from flowctl.tui.core.background_reads import Read
@@ -34,6 +33,8 @@ from flowctl.tui.core.view import opens
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.panels import Chooser
 from flowctl.tui.widgets.prompt import Question
+lazy from flowctl.features.monitoring.services import chart_pages
+lazy from flowctl.services.networks import networks
 
 _ALL = "all charts"
 """The first page, which every network has; no other page can have this name."""

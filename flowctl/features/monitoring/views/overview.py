@@ -9,7 +9,6 @@ from textual.geometry import Region
 
 from flowctl.base.text.formatting import count, plural
 from flowctl.features.monitoring.rules.tasks import has_tasks
-from flowctl.features.monitoring.services import metrics, notable_runs, overview
 from flowctl.features.monitoring.services.flow_graphs import group_by
 from flowctl.features.monitoring.text import overview as panels
 from flowctl.features.monitoring.text import overview_runs
@@ -31,6 +30,7 @@ from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.tile_reads import TileFeed
 from flowctl.tui.core.view import moves
 from flowctl.tui.core.view_history import ViewLocation
+lazy from flowctl.features.monitoring.services import metrics, notable_runs, overview
 
 _START = "getting started"
 _GRID = ("throughput", "networks", "queues", "hosts")

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 
 from flowctl.base.text.formatting import plural
-from flowctl.features.monitoring.services import queue_rates
 from flowctl.features.monitoring.text.queue_rates import levels
 from flowctl.features.monitoring.views import row_panels
 from flowctl.output.presenters import wording
@@ -14,6 +13,7 @@ from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.detailed_list import DetailedList, RowPanel
 from flowctl.tui.widgets.grid import Grid
+lazy from flowctl.features.monitoring.services import queue_rates
 
 
 class _QueueGrid(Grid):

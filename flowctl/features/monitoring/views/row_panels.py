@@ -5,7 +5,6 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from flowctl.features.monitoring.services import metrics
 from flowctl.features.monitoring.text.stats import span_text
 from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.cluster.charts import Chart
@@ -19,14 +18,15 @@ from flowctl.output.render.basics.table import Sheet, Table
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls.activity import call_lines, failure_lines
 from flowctl.output.render.cluster.executors import executors
-from flowctl.services.calls import activity
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.detailed_list import RowPanel
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
 from flowctl.tui.views.details import sheet_lines
+lazy from flowctl.features.monitoring.services import metrics
+lazy from flowctl.services.calls import activity
+lazy from flowctl.services.cluster import fleet
 
 _SHOWN = ("messages", "waiting", "duration", "cpu", "memory", "usage", "load")
 

@@ -12,12 +12,12 @@ from flowctl.output.render.basics.listing import Board, Row, board
 from flowctl.output.render.basics.tones import Tone
 from flowctl.portable.tasks.application_names import is_for_other_tasks
 from flowctl.services.control import Control
-from flowctl.services.networks import task_names
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.detailed_list import DetailedList, RowPanel
 from flowctl.tui.core.listview import with_task_names
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
+lazy from flowctl.services.networks import task_names
 
 _PERIOD = "CPU time and peak MEM of the last 5m"
 _ROOMY = 120

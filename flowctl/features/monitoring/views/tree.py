@@ -12,7 +12,6 @@ from flowctl.features.monitoring.text.trees import CollapsedRows, Forest, forest
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.listing import Row
 from flowctl.output.render.basics.tones import Tone
-from flowctl.services import object_names
 from flowctl.services.control import Control
 from flowctl.tui.core.actions import Action, Binder, Group
 from flowctl.tui.core.background_reads import Read
@@ -20,6 +19,7 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import look
 from flowctl.tui.widgets.grid import Grid
+lazy from flowctl.services import object_names
 
 _GROWS = frozenset(trees.KINDS)
 _USED = _GROWS - {"network"}

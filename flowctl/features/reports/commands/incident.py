@@ -12,10 +12,10 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, print_message, show_object
 from flowctl.cli.frame.parameters import Since
 from flowctl.cli.frame.session import CONNECT_TIMEOUT, session_of
-from flowctl.features.reports.services import incident_reports
 from flowctl.features.reports.services.incident_reports import ReportRequest
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.control import open_control
+lazy from flowctl.features.reports.services import incident_reports
 
 app = command_app()
 _DAY = timedelta(days=1)

@@ -1,5 +1,1 @@
 """The operations of incident reports."""
-
-from flowctl.base.lazy_modules import load_on_first_use
-
-load_on_first_use(__name__)

@@ -25,18 +25,22 @@ import flowctl
 from flowctl.base import decoding
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import FlowError, TooLarge
-from flowctl.features.monitoring.services import doctor, flow_graphs, status
-from flowctl.features.reports.services import opened_reports, report_archive
 from flowctl.features.reports.services.opened_reports import ABOUT, QUEUES, STATE
 from flowctl.model.ids import new_id
-from flowctl.services.access import redaction
 from flowctl.services.access.redaction import Redactor
 from flowctl.services.control import Control
-from flowctl.services.logs import logs, remote_logs
 from flowctl.services.logs.log_tail import Tail
 from flowctl.services.logs.logs import Filter, Line
-from flowctl.services.networks import networks, recipes
-from flowctl.services.queues import queues
+lazy from flowctl.features.graph.drawing import wrap
+lazy from flowctl.features.graph.drawing.picture import PictureOptions
+lazy from flowctl.features.monitoring.services import doctor, flow_graphs, status
+lazy from flowctl.features.monitoring.services.card_numbers import CardMeter
+lazy from flowctl.features.reports.services import opened_reports, report_archive
+lazy from flowctl.features.reports.storage.excerpts import Excerpts, lines
+lazy from flowctl.services.access import redaction
+lazy from flowctl.services.logs import logs, remote_logs
+lazy from flowctl.services.networks import networks, recipes
+lazy from flowctl.services.queues import queues
 
 if TYPE_CHECKING:
     from flowctl.features.reports.storage.excerpts import TableExcerpt
@@ -156,8 +160,6 @@ class _Report:
         }
 
     def _write_state(self) -> None:
-        from flowctl.features.reports.storage.excerpts import Excerpts, lines
-
         sockets = self._control.store.flows.sockets()
         # A webhook from before 0.7.0 has the ID of its socket as its address.
         other_ids = {socket.id: new_id() for socket in sockets if socket.spec.webhook}
@@ -222,11 +224,11 @@ class _Report:
         for line in logs.in_order(log_lines):
             if self._request.payloads or not (line.from_code or line.level == "print"):
                 texts[line.source].append(_record(line, self._redactor))
-        for source, lines in texts.items():
+        for source, log in texts.items():
             folder = "logs/workers" if logs.network_of(source) else "logs"
             name = f"{folder}/{quote(source, safe='')}.log"
             with self._part(name):
-                self._archive.add(name, (line.encode() for line in lines))
+                self._archive.add(name, (line.encode() for line in log))
 
     def _other_logs(self, log_filter: Filter) -> list[Line]:
         hosts = remote_logs.request_logs(self._control, log_filter)
@@ -257,15 +259,13 @@ class _Report:
 
 
 def _picture(control: Control, network: str) -> str:
-    from flowctl.features.graph.drawing.picture import PictureOptions
-    from flowctl.features.graph.drawing.wrap import lines, sheets
-    from flowctl.features.monitoring.services.card_numbers import CardMeter
 
     topology = networks.topology(control, network)
     shape = flow_graphs.graph(topology, flow_graphs.GraphSelection())
     overlay = CardMeter().measure(control, topology).overlay
     return "".join(
-        f"{line}\n" for line in lines(sheets(shape, PictureOptions(has_numbers=True)), overlay)
+        f"{line}\n"
+        for line in wrap.lines(wrap.sheets(shape, PictureOptions(has_numbers=True)), overlay)
     )
 
 

@@ -15,13 +15,13 @@ from flowctl.base import decoding
 from flowctl.base.clock import Clock, SystemClock
 from flowctl.base.config.contexts import DEFAULT
 from flowctl.base.config.settings import Settings
-from flowctl.base.text import texts
 from flowctl.broker.base import Depth
 from flowctl.errors import InvalidInput, Refused
-from flowctl.features.reports.services import report_archive
 from flowctl.model.addresses import QueueName
 from flowctl.model.summaries import QueueRow
 from flowctl.services.control import Control, LazyBroker, open_control
+lazy from flowctl.base.text import texts
+lazy from flowctl.features.reports.services import report_archive
 
 if TYPE_CHECKING:
     from flowctl.broker.base import Broker

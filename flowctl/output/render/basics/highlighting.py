@@ -2,6 +2,8 @@
 
 from functools import lru_cache
 
+lazy from pygments.lexers.python import PythonLexer  # type: ignore[import-untyped]
+
 from flowctl.base.text.formatting import printable
 from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.tones import Tone
@@ -49,8 +51,6 @@ def highlight(rows: list[str]) -> list[Line]:
 
 @lru_cache(maxsize=1024)
 def _lines(code: str) -> tuple[Line, ...]:
-    from pygments.lexers.python import PythonLexer  # type: ignore[import-untyped]  # loads slowly
-
     rows: list[list[Span]] = [[]]
     for _, token, text in PythonLexer().get_tokens_unprocessed(code):
         tone = _tone(str(token))

@@ -1,5 +1,1 @@
 """Text of calls, runs and messages."""
-
-from flowctl.base.lazy_modules import load_on_first_use
-
-load_on_first_use(__name__)

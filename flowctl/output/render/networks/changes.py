@@ -22,6 +22,7 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.basics.yaml import to_yaml
 from flowctl.recipe.changes.change_text import SIGNS, replaces_executors, summary
 from flowctl.recipe.changes.diff import Change, Changes
+lazy from flowctl.recipe.load.dump import recipe_values, text_of
 
 _DONE = {"remove": "removed", "restart": "restarted"}
 _DEEP = frozenset({"sockets"})
@@ -178,8 +179,6 @@ def diff_text(
 
 def _recipe_lines(kind: str, spec: Any, words: Words) -> list[str]:
     """Return an object as a recipe has it, with its outermost keys in the words of its user."""
-    from flowctl.recipe.load.dump import recipe_values, text_of
-
     if spec is None:
         return []
     if kind == "network":

@@ -15,7 +15,7 @@ from flowctl.model.cluster.evidence import Side, Sides
 from flowctl.model.cluster.rollouts import PlannedRollout, Rollout, RolloutState
 from flowctl.output.render.basics.table import Field, Sheet, Table, build, builtin, short
 from flowctl.output.render.networks.flow_tables import properties
-from flowctl.planning import rollout_reports
+lazy from flowctl.planning import rollout_reports
 
 
 def _percent_text(value: float, _now: datetime) -> str:

@@ -6,10 +6,10 @@ from datetime import datetime
 from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput, Refused
-from flowctl.features.hosts.rules import former_urls
 from flowctl.features.hosts.rules.servers import changes, names
 from flowctl.features.hosts.rules.servers.changes import ServersPlan
 from flowctl.features.hosts.rules.servers.facts import Certificate, ServersFacts
+lazy from flowctl.features.hosts.rules import former_urls
 
 COUNT = 3
 MAJORITY = 2

@@ -17,21 +17,21 @@ from flowctl.base.config import encryption
 from flowctl.base.config.addresses import nodes_of
 from flowctl.base.config.settings import Settings
 from flowctl.errors import FlowError, Refused, Unavailable
-from flowctl.features.backup.services import credentials
 from flowctl.features.backup.services.nightly import BackupJob
-from flowctl.features.hosts.rules import host_install as plans
-from flowctl.features.hosts.rules import nightly_backups
 from flowctl.features.hosts.rules.nightly_backups import OFF, BackupLocation
-from flowctl.features.hosts.services import addresses, host_access, host_install
 from flowctl.features.hosts.services.addresses import HostAddress
-from flowctl.features.hosts.services.backups import backup_timer, cluster_key
 from flowctl.features.hosts.services.installation import HERE, Installation
-from flowctl.features.hosts.services.servers import server_context
 from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts
 from flowctl.features.hosts.services.ssh import LONG, Shell
 from flowctl.model.cluster.backups import NIGHTLY, BackupRecord, nightly_of
 from flowctl.services.control import Control
-from flowctl.services.values import bucket_clients
+lazy from flowctl.features.backup.services import credentials
+lazy from flowctl.features.hosts.rules import host_install as plans
+lazy from flowctl.features.hosts.rules import nightly_backups
+lazy from flowctl.features.hosts.services import addresses, host_access, host_install
+lazy from flowctl.features.hosts.services.backups import backup_timer, cluster_key
+lazy from flowctl.features.hosts.services.servers import server_context
+lazy from flowctl.services.values import bucket_clients
 
 _BACKUPS_SCHEMA = 51
 """The first schema version with records of backups."""

@@ -10,17 +10,17 @@ from msgspec import Struct
 
 from flowctl.base import decoding
 from flowctl.errors import FlowError, InvalidInput, NotFound
-from flowctl.features.backup.rules import file_names
-from flowctl.features.backup.services import backups
 from flowctl.features.backup.services.backup_buckets import BackupBucket
 from flowctl.features.backup.services.backups import Contents
 from flowctl.features.hosts.rules.nightly_backups import FOLDER
-from flowctl.features.hosts.services import addresses, host_install
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_install import HostOutcome
 from flowctl.features.hosts.services.ssh import reach
 from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
 from flowctl.model.cluster.hosts import Host
+lazy from flowctl.features.backup.rules import file_names
+lazy from flowctl.features.backup.services import backups
+lazy from flowctl.features.hosts.services import addresses, host_install
 
 Report = Callable[[str, str], None]
 _LABEL = "backup"

@@ -7,18 +7,18 @@ from msgspec.structs import replace
 
 from flowctl.base.config.settings import Settings
 from flowctl.errors import FlowError
-from flowctl.features.hosts.rules import host_install as plans
-from flowctl.features.hosts.rules import recovery
 from flowctl.features.hosts.rules.host_install import RequestedOptions
 from flowctl.features.hosts.rules.recovery import HostFate
 from flowctl.features.hosts.rules.servers import names as server_names
-from flowctl.features.hosts.services import addresses, host_install, host_survey
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.backups.backup_sources import LocalBackup
 from flowctl.features.hosts.services.host_install import HostOutcome
 from flowctl.features.hosts.services.host_survey import SurveyedHost
 from flowctl.features.hosts.services.servers.servers_host import ServersHost
 from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts
+lazy from flowctl.features.hosts.rules import host_install as plans
+lazy from flowctl.features.hosts.rules import recovery
+lazy from flowctl.features.hosts.services import addresses, host_install, host_survey
 
 
 class RecoveredHosts:

@@ -23,31 +23,31 @@ from flowctl.base.config import passwords
 from flowctl.base.config.settings import Settings
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Refused
-from flowctl.features.backup.services import backups, credentials, logins
 from flowctl.features.backup.services.credentials import Credentials
-from flowctl.features.hosts.rules import former_urls, later_work, recovery
 from flowctl.features.hosts.rules.host_install import RequestedOptions
 from flowctl.features.hosts.rules.recovery import HostFate
 from flowctl.features.hosts.rules.servers.changes import REPLACED
 from flowctl.features.hosts.rules.servers.configuration import NAME
-from flowctl.features.hosts.services import dead_hosts, host_accounts
 from flowctl.features.hosts.services.addresses import HostAddress
-from flowctl.features.hosts.services.backups import surviving_logs
 from flowctl.features.hosts.services.backups.backup_setup import BackupSetup
 from flowctl.features.hosts.services.backups.backup_sources import LocalBackup
 from flowctl.features.hosts.services.backups.recovered_hosts import RecoveredHosts
 from flowctl.features.hosts.services.host_install import HostOutcome
 from flowctl.features.hosts.services.installation import HERE, Installation
-from flowctl.features.hosts.services.servers import server_context, setup
 from flowctl.features.hosts.services.servers.servers_host import ServersHost
 from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts, url_names
 from flowctl.features.hosts.services.servers.setup import ServersIdentity, ServersSecrets
 from flowctl.model.cluster.backups import BackupRecord
 from flowctl.model.states import AgentStatus
-from flowctl.services import change_log
-from flowctl.services.access import secret_keys
 from flowctl.services.control import Control
-from flowctl.services.maintenance import missing_credentials
+lazy from flowctl.features.backup.services import backups, credentials, logins
+lazy from flowctl.features.hosts.rules import former_urls, later_work, recovery
+lazy from flowctl.features.hosts.services import dead_hosts, host_accounts
+lazy from flowctl.features.hosts.services.backups import surviving_logs
+lazy from flowctl.features.hosts.services.servers import server_context, setup
+lazy from flowctl.services import change_log
+lazy from flowctl.services.access import secret_keys
+lazy from flowctl.services.maintenance import missing_credentials
 
 _BACKUP = "backup"
 """In place of the name of a host in the plan."""

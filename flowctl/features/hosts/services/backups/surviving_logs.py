@@ -5,12 +5,12 @@ from datetime import datetime
 from functools import partial
 
 from flowctl.errors import FlowError
-from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.rules.later_work import READ_LOGS, SERVICE_LOGS, USER_LOGS, LaterWork
-from flowctl.features.hosts.services import host_access, host_install
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_install import HostOutcome
 from flowctl.features.hosts.services.host_survey import SurveyedHost
+lazy from flowctl.features.hosts.rules import host_install as plans
+lazy from flowctl.features.hosts.services import host_access, host_install
 
 
 def read(

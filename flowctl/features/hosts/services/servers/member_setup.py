@@ -20,13 +20,13 @@ from flowctl.features.hosts.rules.servers import (
     names,
 )
 from flowctl.features.hosts.rules.servers.changes import ServersPlan
-from flowctl.features.hosts.services import host_install
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_install import HostOutcome
-from flowctl.features.hosts.services.servers import authority, member_scripts, scripts, setup
 from flowctl.features.hosts.services.servers.authority import Authority
 from flowctl.features.hosts.services.servers.servers_host import ServersHost
 from flowctl.features.hosts.services.servers.setup import ServersSecrets
+lazy from flowctl.features.hosts.services import host_install
+lazy from flowctl.features.hosts.services.servers import authority, member_scripts, scripts, setup
 
 _PACKAGES = "postgresql rabbitmq-server etcd-client etcd-server patroni python3-etcd"
 

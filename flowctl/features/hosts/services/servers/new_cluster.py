@@ -9,12 +9,12 @@ from flowctl.errors import Denied, Refused
 from flowctl.features.hosts.rules.host_install import SCHEDULERS
 from flowctl.features.hosts.rules.recovery import stop_servers
 from flowctl.features.hosts.rules.servers import members, system_upgrade
-from flowctl.features.hosts.services import host_accounts
 from flowctl.features.hosts.services.installation import HERE, Installation
-from flowctl.features.hosts.services.servers import server_context
 from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts, url_names
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
+lazy from flowctl.features.hosts.services import host_accounts
+lazy from flowctl.features.hosts.services.servers import server_context
+lazy from flowctl.services.cluster import fleet
 
 
 def create_tables(control: Control) -> None:

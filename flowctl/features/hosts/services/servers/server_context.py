@@ -19,9 +19,9 @@ from flowctl.features.hosts.rules.servers.configuration import (
     Servers,
     hosts_with_port,
 )
-from flowctl.features.hosts.services import host_logins
-from flowctl.features.hosts.services.servers import authority
-from flowctl.services.access import account_files, contexts
+lazy from flowctl.features.hosts.services import host_logins
+lazy from flowctl.features.hosts.services.servers import authority
+lazy from flowctl.services.access import account_files, contexts
 
 
 def find(settings: Settings, hosts: Sequence[str]) -> Context | None:

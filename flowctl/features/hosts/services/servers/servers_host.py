@@ -6,8 +6,8 @@ from functools import partial
 
 from flowctl.errors import FlowError
 from flowctl.features.hosts.services.addresses import HostAddress
-from flowctl.features.hosts.services.servers import setup
 from flowctl.features.hosts.services.ssh import Shell, reach
+lazy from flowctl.features.hosts.services.servers import setup
 
 
 class ServersHost:

@@ -17,14 +17,14 @@ from flowctl.features.hosts.rules.servers.changes import ServersPlan
 from flowctl.features.hosts.rules.servers.configuration import POSTGRES_PORT, Servers
 from flowctl.features.hosts.rules.servers.facts import ServersFacts
 from flowctl.features.hosts.rules.servers.names import Machine, PortState
-from flowctl.features.hosts.services import ssh
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_survey import SurveyedHost
-from flowctl.features.hosts.services.servers import authority, member_setup, setup
 from flowctl.features.hosts.services.servers.machines import RemoteMachine, ThisMachine
 from flowctl.features.hosts.services.servers.member_setup import Member
 from flowctl.features.hosts.services.servers.servers_host import ServersHost
 from flowctl.features.hosts.services.servers.setup import ServersIdentity, ServersSecrets
+lazy from flowctl.features.hosts.services import ssh
+lazy from flowctl.features.hosts.services.servers import authority, member_setup, setup
 
 Plans = Mapping[str, ServersPlan]
 """The plan for each host of the servers, by its name."""

@@ -19,9 +19,9 @@ from flowctl.errors import Refused
 from flowctl.features.hosts.rules.servers import configuration, names
 from flowctl.features.hosts.rules.servers.changes import ServersPlan
 from flowctl.features.hosts.rules.servers.facts import ServersFacts, read_facts
-from flowctl.features.hosts.services.servers import authority, scripts
 from flowctl.features.hosts.services.servers.authority import Authority
 from flowctl.features.hosts.services.ssh import LONG, Shell
+lazy from flowctl.features.hosts.services.servers import authority, scripts
 
 
 class ServersSecrets(Struct, frozen=True, kw_only=True):
