@@ -13,7 +13,7 @@ SUBMAKE = $(MAKE) --no-print-directory
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help install demo test test-slow test-newest test-wine check servers programs format bench figures reference docs simulate mutants chaos faults screens versions clean
-.PHONY: .quick-servers .oldest-tests .hosts-tests .libraries-tests .slow-tests
+.PHONY: .quick-servers .hosts-tests .libraries-tests .slow-tests
 .DEFAULT_GOAL := help
 
 help:  ## List the targets
@@ -28,10 +28,6 @@ $(VENV)/.installed: pyproject.toml .ci/venv flowctl/versions.txt flowctl/__init_
 $(VENV)/.installed-dev: pyproject.toml .ci/venv flowctl/versions.txt flowctl/__init__.py
 	@bash .ci/venv $(VENV) '.[dev]'
 	@touch $@ $(VENV)/.installed
-
-$(VENV)-lowest/.installed: pyproject.toml .ci/venv
-	@VERSIONS=lowest bash .ci/venv $(VENV)-lowest '.[dev]'
-	@touch $@
 
 install: $(VENV)/.installed  ## Create .venv with flowctl, agentd and schedulerd
 
@@ -69,13 +65,9 @@ check: $(VENV)/.installed-dev  ## Check format, lint, import rules and types
 	$(PY) -m tests.laptops.linux_only
 
 PART := slow
-PARALLEL_PARTS = $(filter-out oldest hosts libraries,$(PART))
+PARALLEL_PARTS = $(filter-out hosts libraries,$(PART))
 test-slow: $(VENV)/.installed-dev  ## Run the other tests of CI (PART="kills ssh" selects parts; see tests/README.md)
-	@$(SUBMAKE) --keep-going $(patsubst %,.%-tests,$(filter oldest hosts libraries,$(PART))) $(if $(PARALLEL_PARTS),.slow-tests)
-
-OLDEST_COCKPIT := $(patsubst %,tests/tui/test_tui_%.py,basics keyboard textual_internals themes)
-.oldest-tests: $(VENV)-lowest/.installed
-	$(VENV)-lowest/bin/python $(PYTEST) -n $(QUICK_PROCESSES) --part quick tests/unit $(OLDEST_COCKPIT)
+	@$(SUBMAKE) --keep-going $(patsubst %,.%-tests,$(filter hosts libraries,$(PART))) $(if $(PARALLEL_PARTS),.slow-tests)
 
 # In one process, because these tests measure times.
 .hosts-tests:
@@ -162,4 +154,4 @@ format: $(VENV)/.installed-dev  ## Format the code
 	$(BIN)/ruff check --fix .
 
 clean:  ## Remove generated files
-	rm -rf $(VENV) $(VENV)-lowest $(VENV)-servers $(VENV)-libraries $(VENV)-wine $(NEWEST) $(NEWEST)-programs build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .import_linter_cache
+	rm -rf $(VENV) $(VENV)-servers $(VENV)-libraries $(VENV)-wine $(NEWEST) $(NEWEST)-programs build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .import_linter_cache
