@@ -4,7 +4,6 @@
 `task.send`: a send of the code is added to the running call, and a send of the test starts a run.
 """
 
-import asyncio
 import logging
 import os
 import sys
@@ -24,6 +23,7 @@ from agentd.runtime.commit_hooks import is_after_commit
 from agentd.runtime.event_loop import EventLoop
 from agentd.runtime.exception_groups import ungrouped
 from agentd.runtime.functions import Python
+from agentd.runtime.running_loop import running_loop_hidden
 from agentd.runtime.values import Outcome
 from agentd.runtime.wire import Wire
 from flowctl.portable.formats.failure_values import is_input
@@ -174,7 +174,8 @@ class SharedSwitcher:
         self._undo.callback(os.chdir, Path.cwd())
         self._undo.callback(sys.path.__setitem__, slice(None), list(sys.path))
         self._undo.enter_context(_variables(context.environment))
-        self._undo.enter_context(_without_event_loop())
+        # An async test waits meanwhile, and functions expect no loop to run.
+        self._undo.enter_context(running_loop_hidden())
         if context.sources:
             self._undo.enter_context(_private_modules(context))
         sys.path[:0] = [*context.sources, *context.packages]
@@ -192,17 +193,6 @@ def _variables(values: Mapping[str, str]) -> Iterator[None]:
         for name in after.keys() - before.keys():
             del os.environ[name]
         os.environ.update(before.items() - after.items())
-
-
-@contextmanager
-def _without_event_loop() -> Iterator[None]:
-    """Hide the loop of an async test, which waits meanwhile: functions expect none to run."""
-    running = asyncio._get_running_loop()  # noqa: SLF001
-    asyncio._set_running_loop(None)  # noqa: SLF001
-    try:
-        yield
-    finally:
-        asyncio._set_running_loop(running)  # noqa: SLF001
 
 
 @contextmanager

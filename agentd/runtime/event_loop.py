@@ -15,7 +15,7 @@ import sys
 import types
 import weakref
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import Any
 
@@ -23,6 +23,7 @@ from . import origins
 from .failures import failure_of, format_frames
 from .interrupts import GRACE, interrupts
 from .running_call import own_call
+from .running_loop import running_loop, running_loop_hidden
 from .wire import Wire
 
 _TEMPORARY = (asyncio.AbstractEventLoop, asyncio.Handle, types.TracebackType)
@@ -92,18 +93,9 @@ class EventLoop:
             interrupts.awaiting_frames = tuple
             self._ran_at = self.loop.time()
 
-    @contextmanager
-    def _other_loop_hidden(self) -> Iterator[None]:
+    def _other_loop_hidden(self) -> AbstractContextManager[None]:
         """Hide a suspended loop that is still marked as running, as by Playwright's sync API."""
-        other = asyncio._get_running_loop()  # noqa: SLF001
-        if other in (None, self.loop):
-            yield
-            return
-        asyncio._set_running_loop(None)  # noqa: SLF001
-        try:
-            yield
-        finally:
-            asyncio._set_running_loop(other)  # noqa: SLF001
+        return nullcontext() if running_loop() in (None, self.loop) else running_loop_hidden()
 
     def run_until_frame(self, wire: Wire) -> None:
         """Between calls: run until the worker has sent a frame."""
@@ -146,8 +138,7 @@ class EventLoop:
         It cannot if the code has closed it, runs it in a thread, or runs another one in this
         thread.
         """
-        has_other = asyncio._get_running_loop() is not None  # noqa: SLF001
-        return not (has_other or self.is_closed or self.loop.is_running())
+        return not (running_loop() or self.is_closed or self.loop.is_running())
 
     def cancel(self) -> str | None:
         """In a signal handler: cancel the call and return where it waits.
