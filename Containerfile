@@ -1,5 +1,5 @@
 # An image with the programs flowctl, agentd and schedulerd. See docs/guides/containers.md.
-ARG BASE=docker.io/library/python:3.11-slim
+ARG BASE=docker.io/library/python:3.15-slim
 
 FROM $BASE AS build
 RUN python3 -m venv /opt/flowctl && /opt/flowctl/bin/python -m pip install --no-cache-dir uv

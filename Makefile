@@ -85,9 +85,7 @@ test-slow: $(VENV)/.installed-dev  ## Run the other tests of CI (PART="kills ssh
 	$(PY) $(PYTEST) -n $(PROCESSES) $(addprefix --part ,$(PARALLEL_PARTS))
 
 NEWEST := $(VENV)-newest
-# Under Python 3.15, hypothesis warns of its own random generator.
-NEWEST_PYTEST = SERVER_PROGRAMS=$(CURDIR)/$(NEWEST)-programs $(NEWEST)/bin/python -m pytest -q -n $(PROCESSES) --dist loadfile \
-	-W 'ignore:It looks like `register_random`'
+NEWEST_PYTEST = SERVER_PROGRAMS=$(CURDIR)/$(NEWEST)-programs $(NEWEST)/bin/python -m pytest -q -n $(PROCESSES) --dist loadfile
 NEWEST_ACCEPTANCE := $(patsubst %,tests/acceptance/test_%.py,accounts administration backups broker_limits canvas client idle stranded_calls)
 NEWEST_TESTS := $(NEWEST_ACCEPTANCE) tests/conformance
 

@@ -306,7 +306,7 @@ def _check(
             raise log.fail(
                 f"the image {container.image} contains no python3, which functions need",
                 remedy=(
-                    "install Python 3.11 or newer in the image, or use one such as python:3.12-slim"
+                    "install Python 3.11 or newer in the image, or use one such as python:3.15-slim"
                 ),
             ) from error
         raise _explain(error, engine, log) from error

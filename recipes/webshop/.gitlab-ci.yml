@@ -7,7 +7,7 @@ stages: [test, deploy, release]
 variables:
   GIT_DEPTH: "100"
 default:
-  image: python:3.13
+  image: python:3.15
   before_script:
     - &install pip install uv && uv sync --locked && . .venv/bin/activate
     - |

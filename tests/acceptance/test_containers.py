@@ -233,7 +233,7 @@ def test_code_of_a_folder_and_packages_are_mounted(shop: Shop, tmp_path: Path) -
     ("image", "reason", "remedy"),
     [
         ("localhost/unknown:1", "has no image", "name the registry that has it"),
-        ("localhost/programs", "contains no python3", "install Python 3.8 or newer in the image"),
+        ("localhost/programs", "contains no python3", "install Python 3.11 or newer in the image"),
     ],
 )
 def test_messages_wait_for_a_usable_image(shop: Shop, image: str, reason: str, remedy: str) -> None:

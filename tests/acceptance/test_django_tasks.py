@@ -3,19 +3,15 @@
 import json
 import os
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
-from agentd.provisioning.interpreters import find_interpreter
-from flowctl.errors import BuildFailed
 from tests.acceptance.django_tasks_project import files
 from tests.servers.postgres import PostgresServer
 from tests.support.cluster import TIMEOUT, Cluster
 from tests.support.cluster_fixtures import start_cluster
 from tests.support.environments import BUILD, environment
-from tests.support.needs import need
 from tests.support.projects import write
 
 ROOT = BUILD.parent
@@ -28,13 +24,7 @@ PACKAGES = {
 
 def programs_of(package: str) -> Path:
     """Return the programs of an environment with Django and the dependencies of flowctl, but not flowctl."""
-    python = sys.executable
-    if package == "django.tasks":
-        try:
-            python = find_interpreter(">=3.12", "").path
-        except BuildFailed:
-            need(False, "Python 3.12 or newer")
-    return environment(package, *PACKAGES[package], *OWN_PACKAGES, interpreter=python)
+    return environment(package, *PACKAGES[package], *OWN_PACKAGES)
 
 
 @pytest.fixture(params=PACKAGES)

@@ -76,7 +76,6 @@ def missing_names(system: str, files: list[str]) -> list[str]:
         "--config-file=",
         "--follow-imports=skip",
         "--no-site-packages",
-        "--python-version=3.11",
     ]
     options += [f"--platform={system}", f"--cache-dir=.mypy_cache/{system}"]
     command = [sys.executable, "-m", "mypy", *options, *files]

@@ -418,7 +418,7 @@ INNER_PATH = Plain(
 FOLDER = Plain("a folder", _folder)
 COMMAND = Plain("a command line", _command)
 COMMAND_LINE = Plain("a command line", _command_line)
-IMAGE = Plain("an image such as python:3.12-slim", _text_converter(safe_arguments.image_problem))
+IMAGE = Plain("an image such as python:3.15-slim", _text_converter(safe_arguments.image_problem))
 CONTAINER = Plain(IMAGE.expects, _container)
 VOLUME = Plain(
     "a volume such as /srv/data:/data:ro", _text_converter(safe_arguments.volume_problem)

@@ -40,7 +40,7 @@ _PYPROJECT = """\
 [project]
 name = "{name}"
 version = "0.1.0"
-requires-python = ">=3.11,<4"
+requires-python = ">=3.15,<4"
 {dependencies}
 
 [dependency-groups]

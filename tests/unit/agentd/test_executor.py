@@ -26,7 +26,7 @@ from tests.unit.executors import BASE, Bench, printed_text, read_all, yields
 
 @pytest.mark.parametrize("file", sorted(PROGRAM.parent.glob("*.py")), ids=lambda file: file.name)
 def test_executor_needs_only_a_bare_old_python(file: Path) -> None:
-    tree = ast.parse(file.read_text(), feature_version=(3, 8))
+    tree = ast.parse(file.read_text(), feature_version=(3, 11))
     imported: set[str] = set()
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
