@@ -22,7 +22,7 @@ lazy from flowctl.portable.tasks.runs import DeletedCalls, Run
 lazy from flowctl.portable.tasks.schedules import ScheduleSummary
 lazy from flowctl.portable.tasks.sending import Dispatcher
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
 __all__ = [
     "App",
     "Approved",

@@ -282,11 +282,19 @@ class SchemaMismatch(FlowError):
     """The database schema is older or newer than this version of flowctl requires."""
 
     def __init__(self, found: int, required: int) -> None:
-        older = found < required
-        super().__init__(
-            f"the database has schema version {found}, this version of flowctl needs {required}",
-            remedy="run `flowctl db migrate`" if older else "upgrade flowctl on this host",
+        message = (
+            f"the database has schema version {found}, this version of flowctl needs {required}"
         )
+        if found > required:
+            remedy = "upgrade flowctl on this host"
+        elif found:
+            # In the message, because the traceback of an application has no remedy.
+            message += ": upgrade the cluster first"
+            remedy = "run `flowctl host upgrade`, or `flowctl db migrate`"
+        else:
+            remedy = "run `flowctl db migrate`"
+
+        super().__init__(message, remedy=remedy)
         self.found = found
         self.required = required
 

@@ -96,8 +96,7 @@ class Flow:
         """Open the connections without `with`; call `close` at the end.
 
         Raises:
-            SchemaMismatch: the database is older than 0.8.0, or a later migration excludes this
-                program.
+            SchemaMismatch: the database is older than this program, or a migration excludes it.
         """
         self._session.open()
         return self

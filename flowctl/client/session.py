@@ -172,8 +172,7 @@ class ClientSession(ProcessBound):
         """Open the state; the broker is opened at its first use. Repeated calls have no effect.
 
         Raises:
-            SchemaMismatch: the database is older than 0.8.0, or a later migration excludes this
-                program.
+            SchemaMismatch: the database is older than this program, or a migration excludes it.
         """
         self._on_use()
         with self._lock:
@@ -185,7 +184,7 @@ class ClientSession(ProcessBound):
             self.settings.paths.make()
         with ExitStack() as opening:
             control = opening.enter_context(open_control(self.settings, name="flowctl-client"))
-            database.make_ready(control, allow_older=True)
+            database.make_ready(control, allow_newer=True)
             control = control.in_environment()
             control.visible_names()  # read now: a send needs them, also in an outage
             self._connections = opening.pop_all()

@@ -6,7 +6,8 @@ table is written with `IF NOT EXISTS`: Postgres builds it before the transaction
 
 Daemons of earlier versions keep running on a migrated database, and may start on it. A migration
 after which they cannot has the oldest schema version whose programs can in its name:
-`0031_split_calls_needs_0030.sql`.
+`0031_split_calls_needs_0030.sql`. Each release begins with one that also names the release that it
+excludes: `0060_end_of_0_8_0_needs_0059.sql`.
 """
 
 import re
@@ -45,6 +46,7 @@ lazy from flowctl.state.requests import sent_messages
 
 _FILE = re.compile(r"(\d{4})_\w+\.sql")
 _NEEDS = re.compile(r"_needs_(\d{4})\.sql$")
+_END_OF = re.compile(r"_end_of_(\d+_\d+_\d+)_needs_")
 _FOLDER = Path(__file__).parent / "migrations"
 _VERSIONS = "schema_version"
 _VERSION_COLUMNS = ["version", "name", "applied_at"]
@@ -79,6 +81,20 @@ def needs(name: str) -> int:
     """
     match = _NEEDS.search(name)
     return int(match[1]) if match else 0
+
+
+def previous_version() -> int:
+    """Return the schema version of the previous release, whose programs no migration excludes."""
+    return max(needs(name) for _, name in migrations())
+
+
+def last_exclusion() -> tuple[int, old_processes.Exclusion]:
+    """Return the number of the newest migration that excludes a release, and what it excludes."""
+    return max(
+        (number, old_processes.Exclusion(needs(name), match[1].replace("_", ".")))
+        for number, name in migrations()
+        if (match := _END_OF.search(name))
+    )
 
 
 _REVISION = "SELECT value FROM counter WHERE name = 'revision'"
@@ -127,7 +143,10 @@ class Schema(Repository):
     @snapshot
     def refuse_old_processes(self) -> None:
         """Raise `Refused` while daemons or workers run that could not use the migrated database."""
-        old_processes.refuse(self.database, self._version())
+        present = self._version()
+        migration, exclusion = last_exclusion()
+        if 0 < present < migration:
+            old_processes.refuse(self.database, present, exclusion)
 
     def prepare_decoders(self) -> None:
         """Make the decoders of all JSON columns."""

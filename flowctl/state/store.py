@@ -5,19 +5,18 @@ at the first query. The driver is loaded first, as it decides what peewee may im
 """
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from flowctl.base.clock import Clock, SystemClock
 from flowctl.base.config.passwords import Candidates
 from flowctl.base.forking import Lock
-from flowctl.errors import Misconfigured, SchemaMismatch, StateDenied
+from flowctl.errors import Misconfigured, SchemaMismatch
 lazy from flowctl.state.backends.postgres import PostgresDriver
 lazy from flowctl.state.backends.shared_postgres import SharedPostgresDriver
 lazy from flowctl.state.backends.sqlite import SqliteDriver
 lazy from flowctl.state.db.change_notifications import ChangeListener
-lazy from flowctl.state.db.database import PREVIOUS_SCHEMA, Database
+lazy from flowctl.state.db.database import Database
 lazy from flowctl.state.db.network_scope import ScopedDatabase
 lazy from flowctl.state.schema import required_version
 
@@ -395,7 +394,7 @@ class Store:
         self._schema.prepare_decoders()
 
     def check_compatible(self) -> None:
-        """Check the schema version for a daemon, which accepts a newer one that only adds things.
+        """Check the schema version for a daemon or sender, which also works on a later one.
 
         Raises:
             SchemaMismatch: the schema is older, or a later migration excludes this program.
@@ -405,24 +404,6 @@ class Store:
         except SchemaMismatch as error:
             if error.found < error.required or not self._versions.is_compatible():
                 raise
-
-    def check_for_sender(self) -> None:
-        """Check the schema version for a sender, which works with each from that of 0.8.0 on.
-
-        Raises:
-            SchemaMismatch: the schema is older than that, or a later migration excludes this
-                program.
-            Refused: on the schema of 0.8.0, older daemons or workers still run.
-        """
-        try:
-            self.check_compatible()
-        except SchemaMismatch as error:
-            if not PREVIOUS_SCHEMA <= error.found < error.required:
-                raise
-            # They would fire no run-time schedule, and end a map that is to omit an item. An
-            # account that may only call cannot look for them.
-            with suppress(StateDenied):
-                self.check_migratable()
 
     def revision(self) -> int:
         """Return a number that increases with every change of the desired state."""

@@ -124,7 +124,6 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
     run(released, "apply", str(hosts.recipe), "--wait", "-y")
     with cluster.control() as control:
         store = control.store
-        store.check_for_sender()
         assert store.schema()[0] < schema.required_version()
         with Load(hosts, "upgrade").send_load(cluster.env, released) as load:
             unconfirmed = cluster.invoke("host", "upgrade")

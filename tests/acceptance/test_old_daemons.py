@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.released.table import RELEASES
 from tests.support.cluster import Cluster, Daemon, until
 from tests.support.cluster_fixtures import prepare_cluster
 from tests.support.previous_release import PREVIOUS, RELEASE, PreviousRelease, shared_release
@@ -57,12 +58,9 @@ def test_daemons_are_refused_until_they_have_stopped(cluster: Cluster) -> None:
     for words in (("db", "migrate"), ("up", "-d")):
         refused = cluster.invoke(*words)
         assert refused.returncode == 5, refused.stderr
-        kinds = re.findall(r"^ +(\w+) .*, release (.*)$", refused.stderr, re.MULTILINE)
-        assert kinds == [
-            ("scheduler", "before 0.8.0"),
-            ("agent", "0.5.0"),
-            ("worker", "before 0.8.0"),
-        ]
+        kinds = re.findall(r"^ +(scheduler|agent|worker) ", refused.stderr, re.MULTILINE)
+        assert kinds == ["scheduler", "agent", "worker"]
+        assert "release 0.5.0" in refused.stderr
         assert "flowctl down" in refused.stderr
     assert old.flowctl(cluster.env, "call", "shop/p.double", "2").strip() == "4"
     cluster.flowctl("down")
@@ -70,23 +68,22 @@ def test_daemons_are_refused_until_they_have_stopped(cluster: Cluster) -> None:
 
 
 def test_the_release_before_the_previous_one_never_runs_beside_this_one(cluster: Cluster) -> None:
-    old, following = shared_release(RELEASE["0.7.0"]), shared_release(PREVIOUS)
+    excluded = RELEASES[-2]
+    old, following = shared_release(excluded), shared_release(PREVIOUS)
     old.flowctl(cluster.env, "db", "migrate")
     start(old, cluster, "s1", "schedulerd")
     start(old, cluster, "a1", "agentd")
     apply(old, cluster)
     running = refused_processes(cluster, "db", "migrate")
     assert [(kind, release) for kind, _, release in running] == [
-        ("scheduler", "0.7.0"),
-        ("agent", "0.7.0"),
-        ("worker", "before 0.8.0"),
+        (kind, excluded.version) for kind in ("scheduler", "agent", "worker")
     ]
     sent = cluster.invoke("send", "shop/p.double", "2")
     assert sent.returncode != 0
-    assert "run `flowctl db migrate`" in sent.stderr
+    assert "upgrade the cluster first" in sent.stderr
 
     following.flowctl(cluster.env, "db", "migrate")
-    for words in (("db", "migrate"), ("up", "-d"), ("send", "shop/p.double", "2")):
+    for words in (("db", "migrate"), ("up", "-d")):
         assert refused_processes(cluster, *words) == running
 
     # The worker outlives the upgrade of its agent.

@@ -147,6 +147,8 @@ def check_records(release: Release, cluster: Cluster) -> None:
         assert results_in(control.store)["work.finished"] == ["2"]
         failed = [socket for work in work_of(release) for socket in work.failed]
         assert sorted(calls_with(control.store, CallStatus.FAILED)) == sorted(failed)
+        requested = {request for work in work_of(release) for request in work.tag_requests}
+        assert unfinished_requests(control.store) >= requested
         behind_plug = runs_of(control.store)["work.first"]
         assert (behind_plug.finished, behind_plug.reason) == (1, "1 call not started")
         assert runs_of(control.store)["work.finished"].status is RunStatus.DONE
@@ -213,6 +215,11 @@ def runs_of(store: Store) -> dict[str, RunState]:
     return {call.socket: states[call.run_id] for call in calls if call.id == call.run_id}
 
 
+def unfinished_requests(store: Store) -> set[str]:
+    requests = store.traffic.tag_requests.unfinished()
+    return {" ".join([request.action, *request.selector]) for request in requests}
+
+
 def open_calls(store: Store) -> list[str]:
     return calls_with(store, *set(CallStatus) - TERMINAL)
 
@@ -243,7 +250,8 @@ def test_a_request_by_tags_spares_migrated_work(release: Release, migrated: Clus
     with migrated.control() as control:
         for action in TagAction:
             tag_requests.store(control, action, ("tenant=nobody",), force=True)
-        assert control.store.traffic.tag_requests.unfinished()
+        added = {f"{action} tenant=nobody" for action in TagAction}
+        assert unfinished_requests(control.store) >= added
         RequestPasses(control, settling=0.0).run_all()
-        assert not control.store.traffic.tag_requests.unfinished()
+        assert unfinished_requests(control.store).isdisjoint(added)
     check_records(release, migrated)

@@ -275,7 +275,6 @@ def test_a_canvas_is_sent_before_the_migration_and_ends_after_it(
         database = store.scheduling.database
         database.driver.create()
         database.run(lambda: Schema(database).migrate_to(PREVIOUS.schema), Mode.WRITE)
-        store.check_for_sender()
         steps = commit(store, launch_commit(program, 5))
         assert commit(store, launch_commit(parallel(), 5, "empty", run_id="empty")) == []
         assert value_of(store, "empty") == []

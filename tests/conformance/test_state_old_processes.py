@@ -1,4 +1,4 @@
-"""A migration is refused while daemons or workers of a release before 0.8.0 run, on each of their schemas."""
+"""A migration is refused while daemons or workers run that it excludes, on each schema."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -7,16 +7,19 @@ from typing import Any
 
 import pytest
 
-from flowctl.errors import Refused, SchemaMismatch
+from flowctl.errors import Refused
 from flowctl.state.db.drivers import Mode
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import server_time
 from flowctl.state.schema import Schema, required_version
 from flowctl.state.store import Store, open_store
+from tests.released.table import RELEASES, Release
+from tests.support.previous_release import PREVIOUS
 
 WORKER = "a1.shop.parse.worker.1"
-LISTED_WORKER = f"worker {WORKER} on host h1, pid 9, release before 0.8.0"
+LISTED_WORKER = f"worker {WORKER} on host h1, pid 9"
 HOUR = 3600
+EXCLUDED = RELEASES[-2]
 
 
 class OldDatabase:
@@ -73,7 +76,7 @@ class OldDatabase:
             pid=9, heartbeat_at=self.at(beat),
         )  # fmt: skip
 
-    def confirmation(self, expires: float, release: str = "0.7.0") -> None:
+    def confirmation(self, expires: float, release: str = EXCLUDED.version) -> None:
         until = self.at(expires)
         if self.store.schema()[0] < 24:
             name = "cancelled/shop/parse.deploy1"
@@ -113,32 +116,20 @@ def old(state_url: str, tmp_path: Path, request: pytest.FixtureRequest) -> Itera
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("schema", "version", "release"),
-    [
-        (14, "0.1.0", "0.1.0 or 0.2.0"),
-        (19, "0.1.0", "0.1.0 or 0.2.0"),
-        (27, "0.3.0", "0.3.0"),
-        (35, "0.4.0", "0.4.0"),
-        (39, "0.5.0", "0.5.0"),
-        (43, "0.5.0", "0.5.0"),
-        (43, "0.6.0", "0.6.0"),
-        (51, "0.6.0", "0.6.0"),
-        (51, "0.7.0", "0.7.0"),
-    ],
-)
+@pytest.mark.parametrize("release", RELEASES[:-1], ids=lambda release: release.version)
 def test_running_processes_are_named_until_they_have_stopped(
-    old: OldDatabase, schema: int, version: str, release: str
+    old: OldDatabase, release: Release
 ) -> None:
-    old.create(schema)
+    old.create(release.schema)
     old.leader()
-    old.agent(version)
+    old.agent(release.version)
     old.worker()
     assert old.listed() == [
-        "scheduler s1, release before 0.8.0",
-        f"agent a1 on host h1, pid 7, release {release}",
+        "scheduler s1",
+        f"agent a1 on host h1, pid 7, release {release.version}",
         LISTED_WORKER,
     ]
+    assert f"release {EXCLUDED.version} or earlier" in old.refusal().message
     assert "flowctl down" in old.refusal().remedy
     old.sql("DELETE FROM worker")
     old.sql("UPDATE agent SET status = 'stopped'")
@@ -147,42 +138,36 @@ def test_running_processes_are_named_until_they_have_stopped(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("schema", "version"),
-    [(19, "0.1.0"), (39, "0.5.0"), (43, "0.6.0"), (51, "0.7.0"), (55, "0.8.0")],
-)
-def test_a_worker_without_its_agent_runs_while_it_confirms(
-    old: OldDatabase, schema: int, version: str
-) -> None:
+@pytest.mark.parametrize("schema", [39, EXCLUDED.schema, PREVIOUS.schema])
+def test_a_worker_without_its_agent_runs_while_it_confirms(old: OldDatabase, schema: int) -> None:
     old.create(schema)
-    old.agent(version, beat=-60)
+    old.agent(EXCLUDED.version, beat=-60)
     old.worker(beat=-60)
     old.confirmation(50)
-    assert old.listed() == [LISTED_WORKER]
-    first = "complete the upgrade to 0.8.0 first, or " if schema >= 51 else ""
-    assert old.refusal().remedy.startswith(f"{first}run `kill PID`")
-    table = "lease" if schema == 19 else "worker_report"
-    old.sql(f"UPDATE {table} SET expires_at = {old.at(-1)}")
+    (listed,) = old.listed()
+    assert listed.startswith(LISTED_WORKER)
+    assert old.refusal().remedy.startswith("upgrade one release at a time, or run `kill PID`")
+    old.sql(f"UPDATE worker_report SET expires_at = {old.at(-1)}")
+    old.check_migrates()
+
+
+def test_any_lease_on_an_old_schema_refuses_until_it_expires(old: OldDatabase) -> None:
+    old.create(19)
+    old.confirmation(50)
+    assert old.listed() == [f"process {WORKER}:9"]
+    old.sql(f"UPDATE lease SET expires_at = {old.at(-1)}")
     old.check_migrates()
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("schema", [35, 43, 51, 55])
+@pytest.mark.parametrize("schema", [35, EXCLUDED.schema, PREVIOUS.schema])
 def test_a_worker_of_a_lost_host_is_found_by_its_confirmation(
     old: OldDatabase, schema: int
 ) -> None:
     old.create(schema)
     old.confirmation(50)
-    assert old.listed() == [f"worker {WORKER}, pid 9, release before 0.8.0"]
-
-
-def test_a_worker_of_the_first_release_runs_until_it_would_exit(old: OldDatabase) -> None:
-    old.create(14)
-    old.agent("0.1.0", beat=-500)
-    old.worker(beat=-500)
-    assert old.listed() == [LISTED_WORKER]
-    old.sql(f"UPDATE worker SET heartbeat_at = {old.at(-700)}")
-    old.check_migrates()
+    (listed,) = old.listed()
+    assert listed.startswith(f"worker {WORKER}, pid 9")
 
 
 def test_records_from_before_the_clock_was_set_back_do_not_count(old: OldDatabase) -> None:
@@ -202,17 +187,18 @@ def test_a_worker_with_a_long_lease_runs_while_its_agent_reports_it(old: OldData
 
 
 def test_processes_of_the_previous_release_may_run(old: OldDatabase) -> None:
-    old.create(55)
+    old.create(PREVIOUS.schema)
     old.leader()
-    old.scheduler("s1", "0.8.0")
-    old.agent("0.8.0")
+    old.scheduler("s1", PREVIOUS.version)
+    old.agent(PREVIOUS.version)
     old.worker()
-    old.confirmation(50, "0.8.0")
-    old.store.check_for_sender()
+    old.confirmation(50, PREVIOUS.version)
     old.check_migrates()
 
 
-@pytest.mark.parametrize(("schema", "release"), [(43, "0.6.0"), (51, "0.7.0"), (55, "0.7.0")])
+@pytest.mark.parametrize(
+    ("schema", "release"), [(43, "0.6.0"), (PREVIOUS.schema, EXCLUDED.version)]
+)
 def test_a_scheduler_that_does_not_lead_is_named(
     old: OldDatabase, schema: int, release: str
 ) -> None:
@@ -225,19 +211,10 @@ def test_a_scheduler_that_does_not_lead_is_named(
     old.check_migrates()
 
 
-def test_a_sender_is_refused_beside_an_old_agent(old: OldDatabase) -> None:
-    old.create(55)
-    old.agent("0.7.0")
-    assert old.listed() == ["agent a1 on host h1, pid 7, release 0.7.0"]
-    with pytest.raises(Refused, match="agent a1"):
-        old.store.check_for_sender()
-
-
-def test_a_sender_is_refused_on_an_old_schema(old: OldDatabase) -> None:
-    old.create(51)
-    with pytest.raises(SchemaMismatch, match="schema version 51") as caught:
-        old.store.check_for_sender()
-    assert "flowctl db migrate" in caught.value.remedy
+def test_an_excluded_agent_is_named_on_the_previous_schema(old: OldDatabase) -> None:
+    old.create(PREVIOUS.schema)
+    old.agent(EXCLUDED.version)
+    assert old.listed() == [f"agent a1 on host h1, pid 7, release {EXCLUDED.version}"]
 
 
 @pytest.mark.slow
@@ -245,11 +222,11 @@ def test_a_sender_is_refused_on_an_old_schema(old: OldDatabase) -> None:
 def test_a_worker_that_outlived_the_upgrade_of_its_agent_is_named(
     old: OldDatabase, expires: int
 ) -> None:
-    old.create(55)
-    old.agent("0.8.0")
+    old.create(PREVIOUS.schema)
+    old.agent(PREVIOUS.version)
     old.worker()
     old.confirmation(expires)
-    assert old.listed() == [LISTED_WORKER]
+    assert old.listed() == [f"{LISTED_WORKER}, release {EXCLUDED.version}"]
     old.sql("UPDATE worker SET pid = 10")
     old.sql("DELETE FROM worker_report")
     old.check_migrates()

@@ -11,10 +11,9 @@ import pytest
 from msgspec import json
 
 from flowctl import __version__
-from flowctl.errors import Refused, SchemaMismatch
+from flowctl.errors import SchemaMismatch
 from flowctl.model.calls.commits import Claim
 from flowctl.model.cluster.access import Role
-from flowctl.model.cluster.journal import Entry
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.cluster.requests import FOR_AGENTS, CodeQuery, Request, RequestKind
 from flowctl.model.ids import CallId
@@ -281,7 +280,7 @@ def test_accounts_of_its_agents_keep_their_hosts_and_rights(
 
 
 @pytest.mark.slow("releases")
-def test_a_caller_of_either_release_reads_the_schema_of_the_other(
+def test_its_callers_keep_their_rights_after_the_migration(
     shared_postgres: PostgresServer, interpreter: subprocess.Popen[str]
 ) -> None:
     url = shared_postgres.database()
@@ -290,28 +289,18 @@ def test_a_caller_of_either_release_reads_the_schema_of_the_other(
     rights = "role=Role.CALLER, networks=('shop',), sockets=('shop/parse.rows',)"
     account = f"Account(name='mixed_caller', {rights}, created_by='', created_at=after(0))"
     old(f"store.accounts.add({account}, 'secret')")
-    rights = "role=Role.OPERATOR, networks=('shop',)"
-    account = f"Account(name='mixed_sender', {rights}, created_by='', created_at=after(0))"
-    old(f"store.accounts.add({account}, 'secret')")
     caller_url = f"postgresql://mixed_caller@{url.partition('@')[2]}"
-    with (
-        closing(open_store(caller_url)) as caller,
-        closing(open_store(caller_url.replace("mixed_caller", "mixed_sender"))) as sender,
-        closing(open_store(url)) as owner,
-    ):
-        caller.check_for_sender()
+    with closing(open_store(caller_url)) as caller, closing(open_store(url)) as owner:
+        with pytest.raises(SchemaMismatch, match="upgrade the cluster first"):
+            caller.check_compatible()
+
+        owner.migrate()
+        caller.check_compatible()
         assert caller.flows.sockets("shop") == []
         assert caller.traffic.keys.present("shop", [A]) == {A: A}
         assert not caller.renaming.history().changes
-        # Whoever may read the agents finds those that are too old.
-        stores.beat(owner, "h1", version="0.7.0")
-        caller.check_for_sender()
-        with pytest.raises(Refused, match="agent h1"):
-            sender.check_for_sender()
-        stores.beat(owner, "h1", version=PREVIOUS.version)
-        owner.migrate()
         old_caller = PreviousStore(interpreter, caller_url)
-        assert old_caller("store.check_for_sender(), store.flows.sockets('shop')") == [None, []]
+        assert old_caller("store.check_compatible(), store.flows.sockets('shop')") == [None, []]
         owner.drop()
 
 
@@ -327,18 +316,6 @@ def test_its_workers_are_known_by_their_release(store: Store, old: PreviousStore
     assert set(store.worker_reports.releases().values()) == {__version__}
 
 
-def test_a_sender_writes_the_history_before_the_migration(tmp_path: Path) -> None:
-    with closing(open_store(f"sqlite:///{tmp_path / 'state.db'}")) as store:
-        database = store.scheduling.database
-        database.driver.create()
-        database.run(lambda: Schema(database).migrate_to(PREVIOUS.schema), Mode.WRITE)
-        store.check_for_sender()
-        now = database.clock.now()
-        store.journal.add(Entry(at=now, who="ann", interface="python", command="", action="cancel"))
-        store.migrate()
-        assert [entry.action for entry in store.journal.entries()] == ["cancel"]
-
-
 def test_senders_accept_a_later_schema_unless_it_excludes_them(store: Store) -> None:
     database, later = store.scheduling.database, store.schema()[1] + 1
 
@@ -347,9 +324,9 @@ def test_senders_accept_a_later_schema_unless_it_excludes_them(store: Store) -> 
 
     run(f"INSERT INTO schema_version VALUES ({later}, 'later.sql', 0)")
     try:
-        store.check_for_sender()
+        store.check_compatible()
         run(f"UPDATE schema_version SET name = 'x_needs_{later:04}.sql' WHERE version = {later}")
         with pytest.raises(SchemaMismatch):
-            store.check_for_sender()
+            store.check_compatible()
     finally:
         run(f"DELETE FROM schema_version WHERE version = {later}")

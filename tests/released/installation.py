@@ -3,9 +3,6 @@
 import json
 import os
 import subprocess
-import sys
-import sysconfig
-import venv
 from pathlib import Path
 from typing import Any
 
@@ -14,18 +11,15 @@ from tests.released.recipe import write_recipe
 from tests.released.table import Release
 from tests.released.work import FOREVER, INPUT, NETWORK, is_since, merged, work_of
 from tests.support.cluster import TIMEOUT, until
-from tests.support.previous_release import extract
+from tests.support.previous_release import install
 
 _RENAME_HOST = "import socket; socket.gethostname = lambda: 'released'"
 _IMPORTS = "from datetime import UTC, datetime, timedelta\nfrom waits import *\n"
 
 
 def make_environment(release: Release, folder: Path) -> Path:
-    """Install a release with the libraries of this checkout, and return its interpreter."""
-    venv.create(folder, symlinks=True)
-    version = f"python{sys.version_info.major}.{sys.version_info.minor}"
-    packages = extract(folder / "lib" / version / "site-packages", release)
-    (packages / "libraries.pth").write_text(sysconfig.get_path("purelib"))
+    """Install a release, and return its interpreter."""
+    packages = install(folder, release)
     (packages / "hostname.pth").write_text(_RENAME_HOST)
     return folder / "bin" / "python"
 

@@ -51,6 +51,8 @@ class Work:
     """Calls that it leaves held, by socket."""
     schedules: Mapping[str, str] = field(default_factory=dict)
     """Run-time schedules that it leaves, as `TASK:KEY`, with their status in the end."""
+    tag_requests: Sequence[str] = ()
+    """Requests by tags that it leaves unfinished, as action and selector."""
     failed: Sequence[str] = ()
     """The sockets of the calls that it leaves failed."""
     resume: Sequence[Command] = ()
@@ -501,6 +503,18 @@ WORK = (
         schedules={"steps.report:due": "done", "steps.report:paused": "paused"},
         later_runs=["report 45"],
         results={"steps.report": [45]},
+    ),
+    Work(
+        name="stored requests to cancel and erase a queued call, which spare a later call",
+        since="0.9.0",
+        sockets={"erased": {"task": "echo", "tags": {"account": "id"}}},
+        while_down=[("send", "work.erased", '{"id": 47, "n": 1}')],
+        programs=["app.cancel_runs({'account': 47})", "app.delete_calls({'account': 47})"],
+        queued={"work.erased": 1},
+        tag_requests=["cancel account=47", "delete account=47"],
+        resume=[("send", "work.erased", '{"id": 47, "n": 2}')],
+        later_runs=['erased {"id": 47, "n": 2}'],
+        results={"work.erased": [{"id": 47, "n": 2}]},
     ),
 )
 

@@ -5,25 +5,27 @@ import json
 import os
 import shutil
 import subprocess
-import sys
-import sysconfig
 import tempfile
 import tomllib
-import venv
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 from typing import Any
 
+from uv import find_uv_bin
+
 from tests.released.table import RELEASES, Release
 from tests.support.cluster import TIMEOUT
 from tests.support.needs import SERVERS, need, need_program
+from tests.support.pythons import OLDEST, oldest_python
 
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("flowctl", "agentd", "schedulerd", "systemd")
 PREVIOUS = RELEASES[-1]
 RELEASE = {release.version: release for release in RELEASES}
+UV = find_uv_bin()
+_EXTRAS = ("postgres", "uv")
 
 _EVALUATE = """
 import sys
@@ -61,15 +63,41 @@ for line in sys.stdin:
 """
 
 
+def _git(release: Release, *words: str) -> bytes:
+    need_program("git", SERVERS)
+    done = subprocess.run(["git", *words], cwd=ROOT, capture_output=True, check=False)
+    remedy = "git fetch --unshallow" if (ROOT / ".git").exists() else ""
+    need(done.returncode == 0, f"the git history with release {release.version}", remedy)
+    return done.stdout
+
+
+def _tested_versions(release: Release) -> bytes:
+    """Return the versions of the libraries with which a release was tested."""
+    places = ("flowctl/versions.txt", ".ci/versions.txt")
+    found = _git(release, "ls-tree", "--name-only", release.commit, *places)
+    return _git(release, "show", f"{release.commit}:{found.decode().split()[0]}")
+
+
+def install(folder: Path, release: Release) -> Path:
+    """Make an environment with the Python and the libraries of a release; return its packages."""
+    subprocess.run([UV, "venv", "--quiet", "--python", oldest_python(), folder], check=True)
+    packages = extract(folder / "lib" / f"python{OLDEST}" / "site-packages", release)
+
+    project = tomllib.loads((packages / "pyproject.toml").read_text())["project"]
+    extras = project["optional-dependencies"]
+    optional = [requirement for name in _EXTRAS for requirement in extras.get(name, ())]
+    versions = folder / "versions.txt"
+    versions.write_bytes(_tested_versions(release))
+    words = ["pip", "install", "--quiet", "--python", folder, "--constraints", versions]
+    subprocess.run([UV, *words, *project["dependencies"], *optional], cwd=folder, check=True)
+    return packages
+
+
 def extract(folder: Path, release: Release = PREVIOUS) -> Path:
     """Write the code of a release into a folder, with the metadata that pip would have written."""
-    words = ["git", "archive", release.commit, "pyproject.toml", *FOLDERS]
-    need_program("git", SERVERS)
-    archive = subprocess.run(words, cwd=ROOT, capture_output=True, check=False)
-    remedy = "git fetch --unshallow" if (ROOT / ".git").exists() else ""
-    need(archive.returncode == 0, f"the git history with release {release.version}", remedy)
+    archive = _git(release, "archive", release.commit, "pyproject.toml", *FOLDERS)
     folder.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
     project = tomllib.loads((folder / "pyproject.toml").read_text())["project"]
     info = folder / f"{project['name'].replace('-', '_')}-{release.version}.dist-info"
     info.mkdir()
@@ -99,13 +127,10 @@ class PreviousStore:
 
 
 class PreviousRelease:
-    """An environment with the code of a release, and the libraries of this checkout."""
+    """A release as its users have installed it."""
 
     def __init__(self, folder: Path, release: Release = PREVIOUS) -> None:
-        venv.create(folder, symlinks=True)
-        version = f"python{sys.version_info.major}.{sys.version_info.minor}"
-        self.packages = extract(folder / "lib" / version / "site-packages", release)
-        (self.packages / "libraries.pth").write_text(sysconfig.get_path("purelib"))
+        self.packages = install(folder, release)
         (self.packages / "shared_bytecode.py").symlink_to(ROOT / "tests/support/shared_bytecode.py")
         (self.packages / "shared_bytecode.pth").write_text("import shared_bytecode")
         self.python = [str(folder / "bin/python"), "-P"]

@@ -451,7 +451,7 @@ def result(
     timeout_seconds = seconds(timeout)
     wait = wait or bool(timeout)
     with session.control(
-        timeout=0.0 if name == "-" else timeout_seconds, allow_older=True
+        timeout=0.0 if name == "-" else timeout_seconds, allow_newer=True
     ) as control:
 
         def answer_of(call_id: str) -> Answer:

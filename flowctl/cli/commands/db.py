@@ -46,13 +46,14 @@ def init(ctx: typer.Context) -> None:
 def migrate(ctx: typer.Context) -> None:
     """Migrate the database schema to this version of flowctl.
 
-    It refuses, and changes nothing, while a daemon or worker of a release before 0.8.0 runs.
+    It refuses, and changes nothing, while a daemon or worker runs that is older than the
+    previous release.
     """
     session = session_of(ctx)
     with _open_unchecked(session) as control:
         present, required = database.schema_versions(control)
         if 0 < present < required:
-            print_message(session.flags, database.CLIENTS_FIRST)
+            print_message(session.flags, database.warning_of_clients())
         applied = database.migrate(control)
         addresses.known_addresses(control)  # shares those that an earlier release listed only here
     message = f"migrated: {', '.join(applied)}" if applied else "nothing to migrate"

@@ -81,7 +81,7 @@ class Session:
 
         `prepare` is called before the schema is checked. `timeout` limits all operations together,
         in seconds; 0 means no limit. `allow_newer` accepts a schema with which daemons of this
-        version work, and `allow_older` also that of 0.8.0.
+        version work, and `allow_older` also that of the previous release.
         """
         if ssh_calls.is_client():
             yield without_cluster(self.settings)
@@ -115,7 +115,7 @@ class Session:
         """
         with ExitStack() as stack:
             with sending():
-                control = stack.enter_context(self.control(timeout=timeout, allow_older=True))
+                control = stack.enter_context(self.control(timeout=timeout, allow_newer=True))
             yield control
 
     def confirm(self, question: str, *, yes: bool) -> None:

@@ -2,7 +2,7 @@
 
 import re
 
-PREVIOUS = "0.8.0"
+PREVIOUS = "0.9.0"
 """The release whose processes may run beside those of this one."""
 
 

@@ -6,31 +6,28 @@ from typing import Any
 
 from flowctl.errors import StateDenied
 from flowctl.services.control import Control
+from flowctl.state import schema
 lazy from flowctl.services.values import collection, transfers
-
-CLIENTS_FIRST = (
-    "applications need a client of 0.8.0 or later after the migration; see docs/guides/upgrading.md"
-)
 
 
 def make_ready(control: Control, *, allow_newer: bool = False, allow_older: bool = False) -> None:
     """Check the schema; create it in an empty local database.
 
     With `allow_newer`, later migrations are accepted unless they exclude this program.
-    `allow_older` also accepts the schema of 0.8.0, on which sends work.
+    `allow_older` also accepts the schema of the previous release, for the upgrade of a cluster.
 
     Raises:
         SchemaMismatch: the database is older or newer than this program.
-        Refused: with `allow_older`, daemons or workers of a release before 0.8.0 still run.
+        Refused: with `allow_older`, daemons or workers run that the migration would exclude.
     """
     version, required = control.store.schema()
     if version == required:
         return
     if version == 0 and control.settings.state.startswith("sqlite:"):
         control.store.migrate()
-    if allow_older:
-        control.store.check_for_sender()
-    elif allow_newer:
+    if allow_older and schema.previous_version() <= version < required:
+        control.store.check_migratable()
+    elif allow_newer or allow_older:
         control.store.check_compatible()
     else:
         control.store.check_schema()
@@ -47,6 +44,15 @@ def require_own_schema(control: Control) -> None:
 def schema_versions(control: Control) -> tuple[int, int]:
     """Return the schema version of the database (0 without tables), and that of this program."""
     return control.store.schema()
+
+
+def warning_of_clients() -> str:
+    """Return what to say before a migration, which cannot find the clients that it excludes."""
+    _, exclusion = schema.last_exclusion()
+    return (
+        f"applications need a client newer than {exclusion.release} after the migration;"
+        " see docs/guides/upgrading.md"
+    )
 
 
 def migrate(control: Control) -> list[str]:

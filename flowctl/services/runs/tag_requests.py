@@ -34,7 +34,7 @@ def store(
     Raises:
         InvalidInput: the selector is too vague.
         Denied: the user may not send.
-        Refused: another person has a lock, which daemons would ignore; or a migration is missing.
+        Refused: another person has a lock, which daemons would ignore.
     """
     check_selector(action, selector)
     flows = control.store.flows
@@ -42,9 +42,6 @@ def store(
     networks = [selected] if selected else [network.name for network in flows.networks()]
     control.may_write(Right.SEND if action is TagAction.CANCEL else Right.READ, *networks)
 
-    present, required = control.store.schema()
-    if present < required:
-        raise Refused("the database is not migrated", remedy="run `flowctl db migrate`")
     for lock in flows.locks():
         if lock.network in ("", *networks):
             change_log.check_locks(control, [lock.key], lock.network)

@@ -2,7 +2,6 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from functools import cached_property
 from typing import Any, NamedTuple
 
 from peewee import SQL
@@ -69,11 +68,7 @@ class FailedWork:
 
     def __init__(self, database: Database) -> None:
         self.database = database
-
-    @cached_property
-    def settlements(self) -> Settlements:
-        """The repairs, which a send reads only after a failure."""
-        return Settlements(self.database).for_sender()
+        self.settlements = Settlements(database)
 
     def restarted(self, ids: Sequence[CallId]) -> set[CallId]:
         """Return those of these calls whose keys have started again."""

@@ -17,18 +17,14 @@ from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.calls import Event
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.state import schema
 from flowctl.state.calls.call_ancestry import Ancestry
 from flowctl.state.db.bulk_sql import chunks, insert_new, look_up
-from flowctl.state.db.database import SCHEMA_VERSION, Repository, idempotent_writing, reading
+from flowctl.state.db.database import Repository, idempotent_writing, reading
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import among, select, write_events
-from flowctl.state.db.traffic_tables import CallRow, SettlementRow
+from flowctl.state.db.traffic_tables import SettlementRow
 
 _RECORD = 'SELECT id, network, run_id, status FROM "call" WHERE id = {0}'
-_EVENTS = f"""SELECT object, action, SUBSTR(note, {len(AS_NEW_CALL) + 1}) FROM event
-WHERE object = {{0}} AND action IN ('replayed', 'sent again')
-AND SUBSTR(note, 1, {len(AS_NEW_CALL)}) = '{AS_NEW_CALL}'"""
 
 
 class Repair(StrEnum):
@@ -69,7 +65,12 @@ class Settlements(Repository):
         places = {id_: (network, run_id) for id_, network, run_id, _ in records}
         recorded = [row for row in sorted(repairs) if row.call_id in places]
 
-        self._insert([(*row, places[row.call_id][1], micros(now)) for row in recorded])
+        rows = [
+            (id_, kind.value, successor, places[id_][1], micros(now))
+            for id_, kind, successor in recorded
+        ]
+        insert_new(database, "settlement", (*Settlement._fields, "run_id", "at"), rows)
+
         events = [
             Event(
                 id=0,
@@ -85,11 +86,6 @@ class Settlements(Repository):
             if row.has_new_call
         ]
         write_events(database, events)
-
-    def _insert(self, rows: Sequence[tuple[str, Repair, str, str, int]]) -> None:
-        columns = (*Settlement._fields, "run_id", "at")
-        stored = [(id_, kind.value, *others) for id_, kind, *others in rows]
-        insert_new(self.database, "settlement", columns, stored)
 
     @reading
     def of_calls(self, ids: Collection[str]) -> list[Settlement]:
@@ -147,33 +143,6 @@ class Settlements(Repository):
         without_result = (CallStatus.FAILED, CallStatus.CANCELLED)
         lost = {id_ for id_, _, _, status in records if status in without_result}
         return [row for row in repairs if row.successor not in lost]
-
-    @reading
-    def for_sender(self) -> Settlements:
-        """Return these, or their substitute if the database was not migrated yet."""
-        (version,) = self.database.execute(SCHEMA_VERSION).fetchone()
-        has_table = any(
-            number <= version and name.endswith("_settlements.sql")
-            for number, name in schema.migrations()
-        )
-        return self if has_table else _BeforeMigration(self.database)
-
-
-class _BeforeMigration(Settlements):
-    """For senders on the previous schema: the events from which the migration makes the rows."""
-
-    def _insert(self, rows: Sequence[tuple[str, Repair, str, str, int]]) -> None:
-        """Leave it to the events."""
-
-    def _select(self, column: object, values: Collection[str]) -> list[Settlement]:
-        if column is SettlementRow.run_id:
-            in_runs = among(self.database, CallRow.run_id, sorted(values))
-            values = [id_ for (id_,) in select(self.database, [CallRow.id], in_runs)]
-        events = look_up(self.database, _EVENTS, [(id_,) for id_ in values])
-        return [
-            Settlement(id_, Repair.REPLAYED if action == "replayed" else Repair.RETRIED, successor)
-            for id_, action, successor in events
-        ]
 
 
 def _new_runs(repairs: Iterable[Settlement]) -> dict[str, list[str]]:

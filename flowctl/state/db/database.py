@@ -55,8 +55,6 @@ SCHEMA_VERSION = (
 """Finds no version in the table of another application."""
 UNSTORABLE = (ValueError, OverflowError)
 """What drivers raise for a number or text that the database cannot store."""
-PREVIOUS_SCHEMA = 55
-"""The schema of 0.8.0: senders work on it, and that release may run during a migration."""
 
 
 class _DatabaseSession:

@@ -2,7 +2,7 @@
 
 A copy is called `shop--eu`, but a network of production may have such a name too. That network has
 a mark: the row `production/shop--eu` in the table `counter`. Copies have none, since 0.8.0 writes
-none. Marks have no separate table, because senders also work on the schema of 0.8.0.
+none.
 
 A mark outlasts a deletion and a renaming, as records and the history do. RabbitMQ knows only names,
 so no pattern of an account or token may cover a marked name.

@@ -344,7 +344,8 @@ def test_an_older_schema_is_reported_and_waited_for(bench: Bench) -> None:
     bench.store.has_schema = 4
     assert bench.turn() == [
         DatabaseUnavailable(
-            "the database has schema version 4, this version of flowctl needs 5; run `flowctl db migrate`"
+            "the database has schema version 4, this version of flowctl needs 5: upgrade the"
+            " cluster first; run `flowctl host upgrade`, or `flowctl db migrate`"
         )
     ]
     bench.store.has_schema = 5

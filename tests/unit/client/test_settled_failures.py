@@ -1,8 +1,8 @@
 """A failure is settled by the first repair, and the other repairs know of that."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from itertools import combinations_with_replacement
 from threading import Barrier
@@ -19,7 +19,6 @@ from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.records import send_warnings, tags
 from flowctl.state import schema
-from flowctl.state.db.database import PREVIOUS_SCHEMA, Database
 from flowctl.state.store import open_store
 from tests.apps.billing_app import (
     BROKEN,
@@ -231,31 +230,6 @@ def test_the_migration_derives_the_rows(flow: LocalFlow) -> None:
 
     assert {(row.call_id, row.successor) for row in settlements.of_runs(runs)} == before
     assert len(before) == 3
-
-
-@on_sqlite
-def test_a_sender_restarts_a_key_before_the_migration(flow: LocalFlow) -> None:
-    replayed, _ = fail("replayed")
-    replays.replay(flow._control, replayed)
-    failed, _ = fail(inner_key=True)
-
-    with _on_previous_schema(flow._control.store._database):
-        with pytest.warns(UserWarning, match="was replayed"):
-            assert restart("replayed").id == replayed
-        assert restart().id != failed
-    assert DONE == ["replayed", "a"]
-
-
-@contextmanager
-def _on_previous_schema(database: Database) -> Iterator[None]:
-    negate = f"UPDATE schema_version SET version = -version WHERE ABS(version) > {PREVIOUS_SCHEMA}"
-    database.execute(negate)
-    database.execute("ALTER TABLE settlement RENAME TO hidden")
-    try:
-        yield
-    finally:  # other tests use the same database
-        database.execute("ALTER TABLE hidden RENAME TO settlement")
-        database.execute(negate)
 
 
 def _retry(control: Control, _name: str, call: str) -> None:

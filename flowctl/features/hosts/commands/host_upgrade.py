@@ -82,7 +82,7 @@ def _confirm(session: Session, control: Control, update: ClusterUpdate, *, yes: 
     host_install.show_plan(session, plan, update.warnings())
     present, required = database.schema_versions(control)
     if present < required:
-        print_message(session.flags, database.CLIENTS_FIRST)
+        print_message(session.flags, database.warning_of_clients())
         session.confirm(
             f"Migrate the database from schema {present} to {required}? This cannot be undone.",
             yes=yes,

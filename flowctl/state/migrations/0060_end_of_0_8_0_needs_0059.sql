@@ -1,0 +1,1 @@
+-- Programs of 0.8.0 no longer start, because of the name of this file. Their data needs no change.
