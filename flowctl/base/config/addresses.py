@@ -7,7 +7,6 @@ include a password.
 import re
 from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlencode, urlsplit
 
-from flowctl.base.regex import lazy_compile
 from flowctl.errors import InvalidInput
 
 _RABBITMQ = {"amqp": "amqp", "pyamqp": "amqp", "librabbitmq": "amqp", "amqps": "amqps"}
@@ -15,9 +14,9 @@ _PASSWORD = "guest"
 """The password that RabbitMQ clients use if a URL contains only a user."""
 _LOGIN = frozenset({"user", "password", "passfile", "service", "exchange"})
 """Options that belong to one user: those of libpq, and the exchange that an account may use."""
-_SEVERAL = lazy_compile(r"[;,]\s*(?=\w+://)")
-_NETLOC = lazy_compile(r"([^/]*//(?:[^/?#]*@)?)([^/?#]*)(.*)", re.DOTALL)
-_DATABASE = lazy_compile(r"^(?:db\+)?(sqlite|postgresql|postgres)(?:\+\w+)?:", re.IGNORECASE)
+_SEVERAL = re.compile(r"[;,]\s*(?=\w+://)")
+_NETLOC = re.compile(r"([^/]*//(?:[^/?#]*@)?)([^/?#]*)(.*)", re.DOTALL)
+_DATABASE = re.compile(r"^(?:db\+)?(sqlite|postgresql|postgres)(?:\+\w+)?:", re.IGNORECASE)
 
 
 def broker_address(url: str) -> str:

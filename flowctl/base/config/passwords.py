@@ -16,7 +16,6 @@ from typing import NamedTuple
 from urllib.parse import quote, unquote
 lazy from hashlib import sha256
 
-from flowctl.base.regex import lazy_compile
 from flowctl.base.system import users
 from flowctl.base.system.files import DIRECTORY, NOFOLLOW, NONBLOCK, open_atomically, set_owner
 from flowctl.errors import Misconfigured
@@ -24,7 +23,7 @@ lazy from flowctl.base.system import file_locks
 
 Candidates = Callable[[], Sequence[str]]
 """Returns the passwords to try for a new connection, in order; none means that of the URL."""
-_URL = lazy_compile(
+_URL = re.compile(
     r"(?P<scheme>[\w+]+)://(?:(?P<user>[^:/?]*)(?::(?P<password>[^/?]*))?@)?(?P<place>[^/?@]*)"
 )
 

@@ -8,6 +8,7 @@ without it, the XDG folders are used.
 """
 
 import os
+import re
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -30,7 +31,6 @@ from flowctl.base.config.contexts import (
 from flowctl.base.config.credentials import SERVERS, check_required, find_credentials, read_secret
 from flowctl.base.config.paths import Paths, find_paths
 from flowctl.base.config.ssh_addresses import SCHEME, ssh_url
-from flowctl.base.regex import lazy_compile
 from flowctl.errors import InvalidInput, Misconfigured, Refused
 lazy from flowctl.base.text import environments
 
@@ -61,12 +61,12 @@ DEFAULTS = {
 _LISTS = frozenset({"adaptors", "allowed_sources", "allowed_users"})
 """Settings whose items are separated by spaces or line ends."""
 
-_IN_QUERY = lazy_compile(r"(?i)([?&]\w*(?:password|secret|token|key)=)[^&#]*")
-_PASSWORD = lazy_compile(r"(://[^:/?#@]*:)[^/?#]*@")
-_UNQUOTED = lazy_compile(r"(://[^:/?#@]*:)(?!\d+[/?#]).*@")  # unescaped special characters
-_NO_PORT = lazy_compile(r"(://[^/?#@\[]*:)(?!\d*(?:[/?#]|$))[^/?#]*")  # no host
-_HOSTS = lazy_compile(r"\w+://[\w.-]+(?::\d+)?(?:,[\w.-]+(?::\d+)?)+(?:[/?][^@]*)?")  # no user
-_URL_IN_TEXT = lazy_compile(r"""\b\w+://(?:(?!\b\w+://)[^\s"<>])+(?<![',;)\]}])""")
+_IN_QUERY = re.compile(r"(?i)([?&]\w*(?:password|secret|token|key)=)[^&#]*")
+_PASSWORD = re.compile(r"(://[^:/?#@]*:)[^/?#]*@")
+_UNQUOTED = re.compile(r"(://[^:/?#@]*:)(?!\d+[/?#]).*@")  # unescaped special characters
+_NO_PORT = re.compile(r"(://[^/?#@\[]*:)(?!\d*(?:[/?#]|$))[^/?#]*")  # no host
+_HOSTS = re.compile(r"\w+://[\w.-]+(?::\d+)?(?:,[\w.-]+(?::\d+)?)+(?:[/?][^@]*)?")  # no user
+_URL_IN_TEXT = re.compile(r"""\b\w+://(?:(?!\b\w+://)[^\s"<>])+(?<![',;)\]}])""")
 """It ends before the next URL of a list, and before closing quotes and brackets."""
 Layer = tuple[Mapping[str, str], str]
 """Values by name, and their origin."""

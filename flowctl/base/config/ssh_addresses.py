@@ -3,11 +3,12 @@
 Settings hold it as the URL of both state and broker, so it has their precedence.
 """
 
-from flowctl.base.regex import lazy_compile
+import re
+
 from flowctl.errors import InvalidInput, Misconfigured
 
 SCHEME = "ssh://"
-_ADDRESS = lazy_compile(
+_ADDRESS = re.compile(
     r"(?P<login>(?:\w[\w.@-]*@)?(?:\w[\w.-]*|\[[0-9A-Fa-f:.]+\])(?::(?P<port>\d{1,5}))?)"
     r"(?P<program>/[^\0\n]*)?"
 )

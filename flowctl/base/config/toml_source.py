@@ -1,5 +1,6 @@
 """TOML files of users (`config.toml`, `keymap.toml`, `alerts.toml`); errors name the line."""
 
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -7,16 +8,15 @@ lazy import tomllib
 
 from msgspec import Struct
 
-from flowctl.base.regex import lazy_compile
 from flowctl.errors import Misconfigured, NotText
 lazy from flowctl.base.text import texts
 
-_PLACE = lazy_compile(r" \(at line (\d+), column (\d+)\)")
-_HEADER = lazy_compile(r"\s*(\[\[?)([^\]]+)\]")
-_PAIR = lazy_compile(
+_PLACE = re.compile(r" \(at line (\d+), column (\d+)\)")
+_HEADER = re.compile(r"\s*(\[\[?)([^\]]+)\]")
+_PAIR = re.compile(
     r"""\s*((?:[\w-]+|"[^"]*"|'[^']*')(?:\s*\.\s*(?:[\w-]+|"[^"]*"|'[^']*'))*)\s*="""
 )
-_WORD = lazy_compile(r"""[\w-]+|"[^"]*"|'[^']*'""")
+_WORD = re.compile(r"""[\w-]+|"[^"]*"|'[^']*'""")
 
 
 class Written(Struct, frozen=True):

@@ -4,20 +4,19 @@ A link ends with `fca_` and 64 hexadecimal digits: 32 are the ID of the call, an
 (`model/calls/approvals.py`).
 """
 
+import re
 from collections.abc import Iterable, Iterator
-
-from flowctl.base.regex import lazy_compile
 
 LINK_PREFIX = "fca_"
 _MARK = LINK_PREFIX.encode()
 _HIDDEN = LINK_PREFIX + "***"
-_LINK = lazy_compile("(?:(?<![0-9a-f])|(?<=%2f))" + LINK_PREFIX + "[0-9a-f]{48,64}")
+_LINK = re.compile("(?:(?<![0-9a-f])|(?<=%2f))" + LINK_PREFIX + "[0-9a-f]{48,64}")
 """The ID of a call, and at least half of the random part: a text may have been shortened, and less
 is of no use.
 
 The end of a hexadecimal name before `_` and a checksum is no link.
 """
-_CUT_LINK = lazy_compile(r"f(?:c(?:a(?:_[0-9a-f]{0,64})?)?)?\Z")
+_CUT_LINK = re.compile(r"f(?:c(?:a(?:_[0-9a-f]{0,64})?)?)?\Z")
 """Also a whole link: its last digits must not be taken for the start of another."""
 _LENGTH = len(LINK_PREFIX) + 64
 

@@ -8,10 +8,10 @@ An account, a token or a store can be limited to networks by their names, or by 
 `*--pr-*`. No pattern covers a network of production.
 """
 
+import re
 from collections.abc import Collection, Iterable, Sequence
 lazy from fnmatch import fnmatchcase
 
-from flowctl.base.regex import lazy_compile
 from flowctl.errors import InvalidInput, NotFound
 
 VARIABLE = "FLOWCTL_ENVIRONMENT"
@@ -22,11 +22,11 @@ EXCEPT = "!"
 """Precedes a name that the other limits do not cover; only `covers` accepts it."""
 LONGEST = 40
 NAME_PATTERN = "[a-z0-9]+(?:-[a-z0-9]+)*"
-_NAME = lazy_compile(NAME_PATTERN)
-_NETWORK = lazy_compile(r"^[A-Za-z][\w-]*(?=$|[/@])")
-_NETWORK_IN_NAME = lazy_compile(r"^[A-Za-z][\w-]*(?=[/@])")
-_OTHER_CHARACTERS = lazy_compile(r"[^a-z0-9]+")
-_PATTERN = lazy_compile(r"(?:\*|[A-Za-z][A-Za-z0-9_-]*)--(?:[a-z0-9]+-)*(?:[a-z0-9]*\*|[a-z0-9]+)")
+_NAME = re.compile(NAME_PATTERN)
+_NETWORK = re.compile(r"^[A-Za-z][\w-]*(?=$|[/@])")
+_NETWORK_IN_NAME = re.compile(r"^[A-Za-z][\w-]*(?=[/@])")
+_OTHER_CHARACTERS = re.compile(r"[^a-z0-9]+")
+_PATTERN = re.compile(r"(?:\*|[A-Za-z][A-Za-z0-9_-]*)--(?:[a-z0-9]+-)*(?:[a-z0-9]*\*|[a-z0-9]+)")
 
 
 def parse(text: str, origin: str) -> str:

@@ -1,9 +1,9 @@
 """Formats numbers, sizes, times and names as short texts, and reads numbers with units. Pure."""
 
+import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from flowctl.base.regex import lazy_compile
 from flowctl.base.text.terminal_text import without_sequences
 
 NOTHING = "-"
@@ -112,7 +112,7 @@ def without_address(text: str) -> str:
     return _URL.sub("", text)
 
 
-_URL = lazy_compile(r"\b\w+://\S+\s+")
+_URL = re.compile(r"\b\w+://\S+\s+")
 
 
 def plain(value: object) -> str:
@@ -152,7 +152,7 @@ def harmless(text: str) -> str:
 
 
 _SPACES = dict.fromkeys(map(ord, "\u00a0\u2007\u2009\u202f\u3000"), " ")
-_CONTROLS = lazy_compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+_CONTROLS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 """Characters that move the cursor or change the writing direction."""
 
 
@@ -199,7 +199,7 @@ def number_of(text: str) -> float | None:
     return float(match[1]) * _UNITS[match[2]]
 
 
-_NUMBER = lazy_compile(r"([-+]?\d+(?:\.\d+)?)\s*([A-Za-zµ%]*)")
+_NUMBER = re.compile(r"([-+]?\d+(?:\.\d+)?)\s*([A-Za-zµ%]*)")
 _UNITS = {
     "": 1.0,
     "%": 1.0,

@@ -4,7 +4,7 @@ Colours, titles and links (control sequences) are removed. Lines that progress b
 carriage returns or by moving the cursor up, appear once.
 """
 
-from flowctl.base.regex import lazy_compile
+import re
 
 LONGEST = 16 * 1024
 """Maximum length of a line; the rest becomes another line."""
@@ -12,17 +12,17 @@ MOST_ROWS = 200
 """Number of lines that a program can overwrite."""
 
 _STRING = r"[^\x07\x1b\x9c\n]*(?:\x07|\x1b\\|\x9c)"
-_ESCAPE = lazy_compile(rf"\x1b(?:\[[0-?]*[ -/]*[@-~]|[\]PX^_]{_STRING}|[ -/]*[0-~]?)")
+_ESCAPE = re.compile(rf"\x1b(?:\[[0-?]*[ -/]*[@-~]|[\]PX^_]{_STRING}|[ -/]*[0-~]?)")
 """Control sequences: colours and cursor movements, strings such as titles and links, and short
 ones.
 """
 _C1 = "\x90\x98\x9b\x9d\x9e\x9f"
-_EIGHT_BITS = lazy_compile(rf"[{_C1}](?:(?<=\x9b)[0-?]*[ -/]*[@-~]|(?<!\x9b){_STRING})?")
+_EIGHT_BITS = re.compile(rf"[{_C1}](?:(?<=\x9b)[0-?]*[ -/]*[@-~]|(?<!\x9b){_STRING})?")
 """The same, where the first two characters are one."""
-_UNFINISHED = lazy_compile(r"\x1b(?:\[[0-?]*[ -/]*|\][^\x07\x1b\x9c\n]{0,2000}\x1b?|[ -/]*)\Z")
-_MOVE = lazy_compile(r"[\r\n]|\x1b\[(\d*)([AGK])")
+_UNFINISHED = re.compile(r"\x1b(?:\[[0-?]*[ -/]*|\][^\x07\x1b\x9c\n]{0,2000}\x1b?|[ -/]*)\Z")
+_MOVE = re.compile(r"[\r\n]|\x1b\[(\d*)([AGK])")
 """The movements that `Screen` follows: A is up, G counts as a carriage return, K erases."""
-_ESCAPED_MOVE = lazy_compile(r"\x1b\[\d*[AGK]")
+_ESCAPED_MOVE = re.compile(r"\x1b\[\d*[AGK]")
 
 
 def without_sequences(text: str) -> str:

@@ -1,12 +1,12 @@
 """Text of files and pipes, decoded by `portable.formats.charsets`, with the errors of flowctl."""
 
+import re
 import unicodedata
 from collections.abc import Generator
 from contextlib import closing
 from pathlib import Path
 from typing import BinaryIO
 
-from flowctl.base.regex import lazy_compile
 from flowctl.errors import InvalidInput, NotText
 from flowctl.portable.formats import charsets
 
@@ -14,14 +14,14 @@ STDIN = "stdin"
 LONGEST_STREAM = 64 * 2**20
 """Bytes of a text from a pipe or a device, which may have no end."""
 _PASTED = (
-    (lazy_compile("```"), "a Markdown fence", "remove the lines that begin with ```"),
+    (re.compile("```"), "a Markdown fence", "remove the lines that begin with ```"),
     (
-        lazy_compile("[\u00b4\u2018-\u201f\u00ab\u00bb\u2033]"),
+        re.compile("[\u00b4\u2018-\u201f\u00ab\u00bb\u2033]"),
         "the quotation mark {}",
         'use " instead',
     ),
     (
-        lazy_compile("[^\\S \t\r\n]|[\u200b\u2060\ufeff]"),
+        re.compile("[^\\S \t\r\n]|[\u200b\u2060\ufeff]"),
         "a {name} (U+{code:04X})",
         "type a plain space",
     ),

@@ -3,6 +3,7 @@
 A full name or an ID selects its object in any network, with a warning.
 """
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
@@ -10,7 +11,6 @@ from pathlib import Path
 
 import typer
 
-from flowctl.base.regex import lazy_compile
 from flowctl.base.text.environments import environment_in_name, in_environment
 from flowctl.base.text.formatting import first_of
 from flowctl.cli.frame import effects
@@ -26,7 +26,7 @@ _SHARED_KINDS = ("node", "agent", "scheduler", "channel")
 _NAMING_OPTIONS = ("socket", "processor", "ran_by", "run", "into")
 _NO_NAMES = ("data", "target", "new", "terms", "cron", "channels", "ids")
 """Arguments that are values, or may lead to another network on purpose."""
-_ID = lazy_compile(r"[0-9a-f]{4,32}")
+_ID = re.compile(r"[0-9a-f]{4,32}")
 _MOST_IDS = 100
 """IDs whose networks are looked up, each with a query."""
 

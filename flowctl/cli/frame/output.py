@@ -6,6 +6,7 @@ either (`render/basics/table.py`).
 
 import io
 import json
+import re
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -18,7 +19,6 @@ lazy from textwrap import indent
 from msgspec.structs import replace
 lazy import msgspec
 
-from flowctl.base.regex import lazy_compile
 from flowctl.base.system import ssh_calls
 from flowctl.base.text.formatting import harmless, plural, printable
 from flowctl.cli.frame.aligned_columns import aligned_lines
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 _COLORS = {Tone.GOOD: "32", Tone.WARN: "33", Tone.BAD: "31", Tone.DIM: "90"}
 _MIN_LAST_COLUMN_WIDTH = 20
 RAISE_LIMIT = "--limit shows more"
-_NON_ASCII = lazy_compile(r"[^\x00-\x7f]")
+_NON_ASCII = re.compile(r"[^\x00-\x7f]")
 """Non-ASCII characters; in JSON and YAML output they occur only in quoted text."""
 
 
@@ -455,7 +455,7 @@ def _cell(text: str, width: int) -> str:
     return f"{text[: width - 1]}…" if 0 < width < len(text) else text
 
 
-_STATUS = lazy_compile(rf"(?<![\w./-])({'|'.join(STATUS_TONES)})(?![\w./-])")
+_STATUS = re.compile(rf"(?<![\w./-])({'|'.join(STATUS_TONES)})(?![\w./-])")
 
 
 def colorize_status(line: str) -> str:

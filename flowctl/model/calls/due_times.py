@@ -1,20 +1,20 @@
 """When a message is due that a plug delays."""
 
+import re
 from datetime import UTC, datetime
 lazy from email.utils import parsedate_to_datetime
 lazy from zoneinfo import ZoneInfo
 
-from flowctl.base.regex import lazy_compile
 from flowctl.errors import Malformed
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.waits import Delay
 from flowctl.portable.tasks.durations import LONGEST_DELAY
 lazy from flowctl.model.calls import field_paths
 
-_UNIX_TEXT = lazy_compile(r"[0-9]{10,13}(\.[0-9]+)?")
+_UNIX_TEXT = re.compile(r"[0-9]{10,13}(\.[0-9]+)?")
 _SECONDS, _MILLISECONDS = 1e9, 1e12
 """The smallest Unix times, both in 2001; a smaller number is more likely a duration or a date."""
-_ZONED = lazy_compile(r"\d\d:\d\d(:\d\d)? *$|(?i: (UTC?|GMT|Z|[ECMP][SD]T|[+-]\d{4})( \(.*\))?)$")
+_ZONED = re.compile(r"\d\d:\d\d(:\d\d)? *$|(?i: (UTC?|GMT|Z|[ECMP][SD]T|[+-]\d{4})( \(.*\))?)$")
 """The ends of a time in the format of e-mail; its parser ignores an unknown zone, and AM or PM."""
 _FORMATS = "2027-01-31T06:00:00Z, 2027-01-31 06:00 or a Unix time"
 

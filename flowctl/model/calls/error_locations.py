@@ -1,15 +1,14 @@
 """The location of an error in its traceback: the user's own line, before that of a library."""
 
+import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from flowctl.base.regex import lazy_compile
-
-_FRAME = lazy_compile(
+_FRAME = re.compile(
     r'(?m)^[ |]*File "(.+)", line (\d+)(?:, in (.+))?.*(?:\n[ |]*(?!File ")([^ |\n].*))?'
 )
 _START = "Traceback (most recent call last):"
-_NOT_OWN = lazy_compile(
+_NOT_OWN = re.compile(
     r"/lib(64)?/python3[^/]*/(?!(site|dist)-packages/)|^<(frozen |string>)"
     r"|/(agentd/(runtime|local)|flowctl/portable)/"
 )

@@ -21,7 +21,6 @@ lazy import hashlib
 import msgspec
 
 from flowctl.base import decoding
-from flowctl.base.regex import lazy_compile
 from flowctl.base.text.approval_links import hide_links
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import JSON, Value
@@ -46,9 +45,9 @@ FieldLocation = tuple[str | int, ...]
 Scalar = str | int | float | bool
 _Level = dict[str, msgspec.Raw] | list[msgspec.Raw] | Scalar | None
 
-_STEP = lazy_compile(r'\.([\w@-]+)|\.?\[(-?[0-9]{1,9})\]|\.?\[("(?:[^"\\]|\\["\\])*")\]')
-_INDEX = lazy_compile(r"-?[0-9]{1,9}")
-_NAME = lazy_compile(r"[\w@-]+")
+_STEP = re.compile(r'\.([\w@-]+)|\.?\[(-?[0-9]{1,9})\]|\.?\[("(?:[^"\\]|\\["\\])*")\]')
+_INDEX = re.compile(r"-?[0-9]{1,9}")
+_NAME = re.compile(r"[\w@-]+")
 _UNREADABLE = (msgspec.DecodeError, ValueError, RecursionError)
 _NOTE = "field "
 """Begins the name of a field that is noted in a reference."""

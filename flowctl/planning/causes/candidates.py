@@ -9,6 +9,7 @@ that could have been chosen, whichever calls failed: the more there are, the lik
 fits by chance.
 """
 
+import re
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
@@ -20,7 +21,6 @@ import msgspec
 from msgspec.structs import replace
 
 from flowctl.base import decoding
-from flowctl.base.regex import lazy_compile
 from flowctl.model.calls.causes import CallCondition, SampledCall
 from flowctl.model.calls.field_paths import MAX_TEXT, FieldLocation, path_text, walk
 from flowctl.model.calls.inputs import ARGUMENTS
@@ -36,14 +36,12 @@ MOST_PATHS = 150
 _CUTS = 24
 """Thresholds that are tried before the best is refined."""
 _MOST_LISTED = 12
-_IDENTIFIER = lazy_compile(
-    r"(?:^|[._-])(?i:id|uuid|guid|pk)s?(?:\[\])?$|[a-z](?:Id|ID)s?(?:\[\])?$"
-)
-_DOMAIN = lazy_compile(r"(?:\w{1,20}://(?:[^\s/@]{0,200}@)?|[^\s/@]{1,64}@)([\w.-]{1,253})")
+_IDENTIFIER = re.compile(r"(?:^|[._-])(?i:id|uuid|guid|pk)s?(?:\[\])?$|[a-z](?:Id|ID)s?(?:\[\])?$")
+_DOMAIN = re.compile(r"(?:\w{1,20}://(?:[^\s/@]{0,200}@)?|[^\s/@]{1,64}@)([\w.-]{1,253})")
 """Of a URL or an email address."""
-_NUMBER = lazy_compile(r"-?(?:0|[1-9][0-9]{0,14})(?:\.[0-9]{1,40})?")
+_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]{0,14})(?:\.[0-9]{1,40})?")
 """A number as text, which is how a `Decimal` travels."""
-_DATE = lazy_compile(r"[0-9]{4}-[01][0-9]-[0-3][0-9](?=[T ][0-9]|\Z)")
+_DATE = re.compile(r"[0-9]{4}-[01][0-9]-[0-3][0-9](?=[T ][0-9]|\Z)")
 _TYPES = {
     type(None): "null", bool: "a boolean", int: "an integer", float: "a decimal number",
     str: "text", list: "a list", dict: "an object", bytes: "bytes",

@@ -1,15 +1,15 @@
 """Conditions and causes in words. Texts from inputs are quoted, short and printable."""
 
 import json
+import re
 from collections.abc import Sequence
 from typing import Any
 
-from flowctl.base.regex import lazy_compile
 from flowctl.base.text.formatting import clock_time, one_line, percent, plural
 from flowctl.model.calls.causes import CallCondition, Cause, SampleSize
 
 _ORDER = {"input": 0, "version": 1, "host": 2, "time": 3}
-_WORD = lazy_compile(r"(?!(?:true|false|null)\Z)[^\W\d][\w.@/-]{0,59}")
+_WORD = re.compile(r"(?!(?:true|false|null)\Z)[^\W\d][\w.@/-]{0,59}")
 
 
 def cause_text(cause: Cause, failed: SampleSize, successful: SampleSize) -> str:

@@ -1,25 +1,25 @@
 """Durations and times as users write them in commands and in the cockpit."""
 
+import re
 from datetime import UTC, datetime, timedelta, tzinfo
 
-from flowctl.base.regex import lazy_compile
 from flowctl.errors import InvalidInput
 from flowctl.portable.tasks.durations import seconds_of
 
 _LONGEST = 36_500 * 86_400.0
 """100 years; longer durations overflow timers and dates."""
-_UNIX_TIME = lazy_compile(r"\d{10,}(\.\d+)?")
+_UNIX_TIME = re.compile(r"\d{10,}(\.\d+)?")
 """As a number of seconds ago it would be in the last century."""
 _TIMES = "10m, 14:00 or 2026-11-05T14:00"
-_LENGTH = lazy_compile(r"[\d.]+[a-z]+.*|\d+(\.\d+)?")
-_REMARK = lazy_compile(r"\s*\([^)]*\)$")
+_LENGTH = re.compile(r"[\d.]+[a-z]+.*|\d+(\.\d+)?")
+_REMARK = re.compile(r"\s*\([^)]*\)$")
 """The age that `show` prints after a time."""
 _AGO = " ago"
-_YESTERDAY = lazy_compile(r"yesterday[ T]+(?=\d\d:\d\d)")
-_OF_DAY = lazy_compile(r"\d\d:\d\d")
-_OF_YEAR = lazy_compile(r"\d\d-\d\d[ T]")
+_YESTERDAY = re.compile(r"yesterday[ T]+(?=\d\d:\d\d)")
+_OF_DAY = re.compile(r"\d\d:\d\d")
+_OF_YEAR = re.compile(r"\d\d-\d\d[ T]")
 _PRECISIONS = tuple(
-    (lazy_compile(form), timedelta(**length))
+    (re.compile(form), timedelta(**length))
     for form, length in (
         (r":\d\d\.\d{4,}", {"microseconds": 1}),
         (r":\d\d\.\d", {"milliseconds": 1}),
@@ -31,8 +31,8 @@ _PRECISIONS = tuple(
 """The precision of a time, by its format."""
 
 
-_PART = lazy_compile(r"\d+(?:\.\d+)?(?:ms|[smhd])")
-_PARTS = lazy_compile(rf"(?:{_PART.pattern}){{2,}}")
+_PART = re.compile(r"\d+(?:\.\d+)?(?:ms|[smhd])")
+_PARTS = re.compile(rf"(?:{_PART.pattern}){{2,}}")
 
 
 def seconds(text: str) -> float:

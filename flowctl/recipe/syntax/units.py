@@ -5,7 +5,6 @@
 
 import re
 
-from flowctl.base.regex import lazy_compile
 from flowctl.model.networks.limits import RATE_UNITS
 from flowctl.portable.tasks.durations import seconds_of
 
@@ -13,9 +12,9 @@ LONGEST = 10 * 365 * 86400.0
 """Maximum duration in a recipe: ten years."""
 
 _SIZES = {"": 1, "K": 2**10, "M": 2**20, "G": 2**30, "T": 2**40}
-_SIZE = lazy_compile(r"(\d{1,18}(?:\.\d{1,6})?)\s?([KMGT]?)(?:i?B)?", re.IGNORECASE)
-_SHARE = lazy_compile(r"([0-9]{1,3}(?:\.[0-9]{1,2})?)\s?%")
-_RATE = lazy_compile(r"(\d{1,12}(?:\.\d{1,17})?)\s?/\s?([smhd])")
+_SIZE = re.compile(r"(\d{1,18}(?:\.\d{1,6})?)\s?([KMGT]?)(?:i?B)?", re.IGNORECASE)
+_SHARE = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,2})?)\s?%")
+_RATE = re.compile(r"(\d{1,12}(?:\.\d{1,17})?)\s?/\s?([smhd])")
 
 
 def parse_duration(text: str) -> float:

@@ -19,7 +19,6 @@ from urllib.parse import unquote
 from msgspec import Struct
 from msgspec.structs import replace
 
-from flowctl.base.regex import lazy_compile
 from flowctl.base.system.polling import poll
 from flowctl.base.text.approval_links import hide_links
 from flowctl.base.text.environments import covers
@@ -42,7 +41,7 @@ MOST_CALLS = 10_000
 _FOLLOWED_CALLS = 500
 """The same for each look while following."""
 _MOST_UNTAGGED = 2000
-_ID = lazy_compile("[0-9a-f]{32}")
+_ID = re.compile("[0-9a-f]{32}")
 _LONG = timedelta(days=1)
 """The maximum duration of calls whose output is found by their end time."""
 _PAUSE = 0.5

@@ -1,8 +1,8 @@
 """JSON that is shown on a terminal."""
 
-from flowctl.base.regex import lazy_compile
+import re
 
-_RAW = lazy_compile(r"[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+_RAW = re.compile(r"[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 """Characters that can control a terminal and that JSON allows unescaped."""
 
 

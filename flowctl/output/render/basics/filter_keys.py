@@ -4,7 +4,6 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from flowctl.base.regex import lazy_compile
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import SocketName, address_of, has_socket, short_name_of
 from flowctl.model.calls.run_queries import parse_statuses, parse_waits
@@ -17,7 +16,7 @@ _ALSO = {"depth": ("ready", "waiting"), "app": ("network",), "task": ("socket",)
 """Other names of columns: in trees and graphs, and for the user of an App."""
 _SELECTORS = ("age", "ran-by", "tag", "waits")
 """The keys of terms that only some listings apply; they are not taken for absent labels."""
-_ID = lazy_compile(r"[0-9a-f]{32}")
+_ID = re.compile(r"[0-9a-f]{32}")
 _SHOWN_ID = 12
 
 

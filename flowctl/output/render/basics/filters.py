@@ -15,7 +15,6 @@ from typing import Any
 
 from msgspec import Struct
 
-from flowctl.base.regex import lazy_compile
 from flowctl.base.text.formatting import number_of
 from flowctl.errors import InvalidInput
 from flowctl.output.render.basics.columns import value_at
@@ -24,8 +23,8 @@ from flowctl.output.render.basics.filter_keys import FilterKeys, texts_at
 Test = Callable[[str, Mapping[str, Any]], bool]
 """Returns whether a row matches, given its text and its document."""
 
-_WORD = lazy_compile(r'"([^"]*)"|(\S+)')
-_COMPARISON = lazy_compile(r"([\w.-]+)(!=|>=|<=|=|>|<)(.*)", re.DOTALL)
+_WORD = re.compile(r'"([^"]*)"|(\S+)')
+_COMPARISON = re.compile(r"([\w.-]+)(!=|>=|<=|=|>|<)(.*)", re.DOTALL)
 
 
 class Filter(Struct, frozen=True):

@@ -4,6 +4,7 @@ A value of None is hidden: the account may not read payloads.
 """
 
 import json
+import re
 import unicodedata
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,7 +15,6 @@ from typing import Any
 import msgspec
 from msgspec import structs
 
-from flowctl.base.regex import lazy_compile
 from flowctl.base.text.formatting import NOTHING, age, duration, one_line, plural, printable
 from flowctl.model.calls.approvals import Approval
 from flowctl.model.calls.tags import tags_text
@@ -33,7 +33,7 @@ _MOST_IN_LINE = 500
 """Characters of a value in the table."""
 _DEEPEST = 4
 """Objects below this level are shown as JSON in the table."""
-_WORD = lazy_compile(r"[\w.@/-]+")
+_WORD = re.compile(r"[\w.@/-]+")
 _Path = tuple[str, ...]
 _EXCERPTS = ((20_000, 5000), (2000, 5000), (200, 5000), (200, 200), (80, 20), (40, 3))
 """The characters of each text and the items of each list that are tried, until a value fits."""

@@ -1,5 +1,6 @@
 """Tables of joins: their waiting values and missing arguments."""
 
+import re
 from collections.abc import Sequence
 from datetime import datetime
 from functools import partial
@@ -7,7 +8,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from flowctl.base.regex import lazy_compile
 from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.base.text.formatting import age, one_line, plain
 from flowctl.model.calls.joining import Slot
@@ -18,7 +18,7 @@ from flowctl.output.render.basics.table import Field, Sheet, attributes, build, 
 from flowctl.output.render.calls.call_tables import body_text, body_value
 from flowctl.output.render.networks.flow_tables import properties
 
-_ID = lazy_compile(r"\b([0-9a-f]{12})[0-9a-f]{20}$")
+_ID = re.compile(r"\b([0-9a-f]{12})[0-9a-f]{20}$")
 
 
 def _key(value: Any, _now: datetime) -> str:
