@@ -17,6 +17,7 @@ from itertools import starmap
 from typing import Any
 
 from msgspec import Struct
+from pika.data import decode_short_string
 
 from flowctl.broker.rabbit.amqp.fields import (
     CONTENT_TYPE,
@@ -27,7 +28,6 @@ from flowctl.broker.rabbit.amqp.fields import (
     REPLY_TO,
     TIMESTAMP,
     read_properties,
-    read_short,
 )
 
 END = b"\xce"
@@ -74,8 +74,8 @@ class Delivered(Struct, frozen=True):
     @property
     def routing_key(self) -> str:
         """Return the routing key that it was published with."""
-        _, at = read_short(self.place, 0)
-        return str(read_short(self.place, at)[0])
+        _, at = decode_short_string(self.place, 0)
+        return str(decode_short_string(self.place, at)[0])
 
 
 class Returned(Struct, frozen=True):
@@ -238,7 +238,7 @@ def _decode(data: bytes, at: int) -> Whole:
     if not data[header - 1] == data[start - 1] == data[end - 1] == END[0]:
         raise _NotDecodable
 
-    consumer, at = read_short(data, at + _METHOD.size)
+    consumer, at = decode_short_string(data, at + _METHOD.size)
     number, redelivered = _NUMBER.unpack_from(data, at)
     properties = read_properties(data, header + _CONTENT.size, start - 1, flags)
     place = data[at + _NUMBER.size : header - 1]
@@ -346,12 +346,14 @@ class _Begun:
         """Return the complete content."""
         if self.method == _RETURN_METHOD:
             # After the code come its text, the exchange and the queue.
-            _, at = read_short(self.arguments, 2)
-            _, at = read_short(self.arguments, at)
-            return Returned(channel, str(read_short(self.arguments, at)[0]), self.properties)
+            _, at = decode_short_string(self.arguments, 2)
+            _, at = decode_short_string(self.arguments, at)
+            return Returned(
+                channel, str(decode_short_string(self.arguments, at)[0]), self.properties
+            )
 
         is_get = self.method == _GET_OK_METHOD
-        consumer, at = ("", 0) if is_get else read_short(self.arguments, 0)
+        consumer, at = ("", 0) if is_get else decode_short_string(self.arguments, 0)
         number, redelivered = _NUMBER.unpack_from(self.arguments, at)
         return Delivered(
             channel,

@@ -126,6 +126,24 @@ def test_unusual_foreign_headers_are_harmless(headers: bytes) -> None:
     assert from_properties(got[0].properties, b"1").body == b"1"
 
 
+@pytest.mark.parametrize(
+    ("encoded", "value"),
+    [
+        (b"l" + struct.pack(">q", 2**40), 2**40),
+        (b"L" + struct.pack(">q", -1), -1),
+        (b"f" + struct.pack(">f", 1.5), 1.5),
+        (b"d" + struct.pack(">d", 0.1), 0.1),
+    ],
+)
+def test_a_number_in_a_header_keeps_its_value_and_has_a_plain_type(
+    encoded: bytes, value: float
+) -> None:
+    wire, got = stream()
+    wire.data_received(deliver(headers=b"\x01h" + encoded))
+    found = got[0].properties["headers"]["h"]
+    assert (found, type(found)) == (value, type(value))
+
+
 def test_a_reader_that_fails_gets_nothing_twice() -> None:
     wire, got = stream()
     wire._readers = {5: lambda _: got.append("read") or 1 / 0}
