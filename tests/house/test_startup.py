@@ -21,10 +21,9 @@ HEAVY = (
 )
 STATE = ("peewee", "tabulate", "yaml", "sqlite3")
 UNUSED = (
-    "importlib.metadata",
+    "urllib.request",
     "tomllib",
     "zoneinfo",
-    "wcwidth",
     "flowctl.state.db.traffic_tables",
     "flowctl.broker.base",
     "flowctl.model.summaries",

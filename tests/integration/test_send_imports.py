@@ -124,7 +124,8 @@ def test_send_imports_neither_planning_nor_rendering_nor_administration(
     assert int(count) <= MOST_MODULES
     assert "peewee" not in modules
     if sender != "celery":
-        assert modules & {"asyncio", "yaml"} == set()
+        assert "yaml" not in modules
+        assert "asyncio" not in modules or "pika" in modules  # pika imports it
 
 
 @pytest.mark.slow

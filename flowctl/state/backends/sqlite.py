@@ -16,6 +16,7 @@ from functools import lru_cache
 from itertools import accumulate
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 from flowctl.base.clock import time_left
 from flowctl.base.system import wakeup
@@ -134,8 +135,10 @@ class SqliteDriver(Driver):
     def connect(self) -> Any:
         """Return a new connection in autocommit."""
         check_sqlite()
+        # `Path.as_uri` would import urllib.request, which takes a tenth of the time of a listing.
+        name = quote(os.fsencode(self.path), safe="")
         connection = sqlite3.connect(
-            f"{self.path.as_uri()}?mode=rw",
+            f"file:{name}?mode=rw",
             uri=True,
             timeout=DATABASE_TIMEOUT,
             isolation_level=None,
