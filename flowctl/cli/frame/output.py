@@ -14,7 +14,6 @@ from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 lazy from shutil import get_terminal_size
-lazy from textwrap import indent
 
 from msgspec.structs import replace
 lazy import msgspec
@@ -231,7 +230,7 @@ def _write_yaml(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
             emit(head)
         if page.items:
             separator = "\n" if is_empty else ""
-            emit_yaml(separator + indent(to_yaml(page.items), "  "))
+            emit_yaml(separator + to_yaml(page.items))
             is_empty = False
         yield
     emit(" []\n" if is_empty else "")

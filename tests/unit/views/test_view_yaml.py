@@ -31,16 +31,31 @@ def test_words_that_yaml_would_turn_into_something_else_are_quoted() -> None:
     assert yaml.safe_load(to_yaml(awkward)) == awkward
 
 
+@pytest.mark.parametrize("text", ["1e3", "08", "0o7", "y", "N", "Zoë"])
+def test_words_that_other_readers_would_misread_are_quoted(text: str) -> None:
+    assert to_yaml([text]) == f'- "{text}"\n'
+
+
+def test_half_a_character_is_written_as_its_escape() -> None:
+    assert yaml.safe_load(to_yaml(["caf\udce9"])) == ["caf\\udce9"]
+
+
+def test_a_repeated_value_and_a_long_text_are_written_out() -> None:
+    text = " ".join(["word"] * 100)
+    labels = {"note": text}
+    assert to_yaml([labels, labels]) == f"- note: {text}\n" * 2
+
+
 def test_plain_text_stays_plain() -> None:
-    assert to_yaml({"name": "parse", "tags": ["a b"]}) == "name: parse\ntags:\n  - a b\n"
+    assert to_yaml({"name": "parse", "tags": ["a b"]}) == "name: parse\ntags:\n- a b\n"
 
 
 def test_lists_of_things_and_code_are_laid_out() -> None:
     value = {"sockets": ({"name": "one", "task": "f"},), "code": "def f(x):\n\n    return x\n"}
     assert to_yaml(value).splitlines() == [
         "sockets:",
-        "  - name: one",
-        "    task: f",
+        "- name: one",
+        "  task: f",
         "code: |",
         "  def f(x):",
         "",
