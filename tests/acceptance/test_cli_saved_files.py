@@ -25,7 +25,7 @@ def test_a_saved_plan_and_alert_rules_are_read(fresh: Command, tmp_path: Path) -
 
 def test_json_for_a_data_processor_is_checked(fresh: Command) -> None:
     fresh.ok("apply", "-", "-y", stdin=RECIPE)
-    wrong = {"{'a': 1}": "column 2: the quote '", '{"a": 1, "a": 2}': 'column 10: the key "a"'}
+    wrong = {"{'a': 1}": "column 2: expecting property", '{"a": 1, "a": 2}': 'duplicate key "a"'}
     for text, reason in wrong.items():
         answer = fresh("data", "add", "orders", "more", "--json", "-", stdin=text)
         assert answer.code == 2

@@ -213,7 +213,7 @@ def test_rows_are_appended_in_the_form_of_the_file(
 def test_a_code_page_is_never_guessed(tmp_path: Path) -> None:
     file = tmp_path / "items.csv"
     file.write_bytes("name\nZoë\n".encode("cp1252"))
-    with pytest.raises(ValueError, match=r"items.csv:2:3: the byte 0xEB .*iconv"):
+    with pytest.raises(ValueError, match=r"items.csv:2:3: the byte 0xEB .*save it as UTF-8"):
         read("csv-files", file)
     with pytest.raises(ValueError, match=r"items.csv:2:3: the byte 0xEB"):
         write("csv-files", file, {"name": "ü"})

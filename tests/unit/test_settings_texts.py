@@ -53,7 +53,7 @@ def test_a_credential_of_systemd_is_read(tmp_path: Path, save: Callable[[str], b
         (b"", "secret contains nothing"),
         (b"\xef\xbb\xbf\r\n", "secret contains nothing"),
         (f"{URL}\n{URL}\n".encode(), "secret contains several lines"),
-        (b"postgresql://m\xfcller@db/x", r'secret:1:15: the byte 0xFC \("ü" in Windows-1252\)'),
+        (b"postgresql://m\xfcller@db/x", "secret:1:15: the byte 0xFC is not UTF-8"),
     ],
 )
 def test_a_file_without_one_url_is_refused(tmp_path: Path, content: bytes, reason: str) -> None:

@@ -7,6 +7,7 @@ import pytest
 
 from flowctl.base.text import texts
 from flowctl.errors import NotText
+from flowctl.portable.formats import charsets
 
 TEXT = '{"name": "Zoë"}\n{"price": "5 €"}\n'
 
@@ -34,16 +35,33 @@ def test_a_code_page_is_refused_with_place_and_remedy() -> None:
     with pytest.raises(NotText) as caught:
         texts.decode(content, "a.yaml")
     error = caught.value
-    assert str(error) == 'a.yaml:1:4: the byte 0xFC ("ü" in Windows-1252) is not UTF-8'
-    assert "iconv -f WINDOWS-1252 -t UTF-8 a.yaml" in error.remedy
+    assert str(error) == "a.yaml:1:4: the byte 0xFC is not UTF-8"
+    assert error.remedy == "save it as UTF-8"
     with pytest.raises(NotText, match=r"^a:2:6: the byte 0xFC"):
         texts.decode(content.replace(b"\xfc", "ü".encode(), 1), "a")
+
+
+def test_a_mark_does_not_shift_the_place_of_a_damaged_byte() -> None:
+    content = "a\nb: ".encode("utf-8-sig") + b"\xfc"
+    with pytest.raises(NotText, match=r"^a:2:4: the byte 0xFC is not UTF-8$"):
+        texts.decode(content, "a")
+    with pytest.raises(NotText, match=r"^a:2:4: the byte 0xFC is not UTF-8$"):
+        list(texts.lines(io.BytesIO(content), "a"))
+
+
+@pytest.mark.parametrize("mark", ["", charsets.MARK])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+def test_text_is_written_like_its_file(encoding: str, mark: str) -> None:
+    content = (mark + TEXT).encode(encoding)
+    assert texts.decode(content, "a") == TEXT
+    assert charsets.encode(TEXT, content) == content
+    assert charsets.encode("é\n", content, appended=True) == "é\n".encode(encoding)
 
 
 def test_lines_before_a_damaged_one_are_read() -> None:
     found = texts.lines(io.BytesIO("1\n\r\n\u20282 é\n".encode() + b'"caf\xe9"\n'), "stdin")
     assert [next(found), next(found), next(found)] == ["1", "", "\u20282 é"]
-    with pytest.raises(NotText, match=r'^stdin:4:5: the byte 0xE9 \("é"'):
+    with pytest.raises(NotText, match=r"^stdin:4:5: the byte 0xE9 is not UTF-8"):
         next(found)
 
 

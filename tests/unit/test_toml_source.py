@@ -42,18 +42,21 @@ def test_invalid_toml_is_reported_with_its_line() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "message", "remedy"),
+    ("text", "message"),
     [
-        ("a = 1\n```toml\n", "x.toml:2: a Markdown fence is not TOML", "remove the lines"),
-        ("a =\u00a01", "x.toml:1: a no-break space (U+00A0) is not TOML", "type a plain space"),
-        ("[a]\r\nb = \u201cvim\u201d", "x.toml:2: the quotation mark \u201c is not TOML", 'use "'),
+        ("a = 1\n```toml\n", "x.toml:2: Invalid statement"),
+        ("a =\u00a01", "x.toml:1: Invalid value, found U+00A0 (no-break space)"),
+        (
+            "[a]\r\nb = \u201cvim\u201d",
+            "x.toml:2: Invalid value, found U+201C (left double quotation mark)",
+        ),
     ],
 )
-def test_pasted_characters_are_named(text: str, message: str, remedy: str) -> None:
+def test_pasted_characters_are_named(text: str, message: str) -> None:
     with pytest.raises(Misconfigured) as refused:
         parse(text, "x.toml")
     assert refused.value.message == message
-    assert refused.value.remedy.startswith(remedy)
+    assert refused.value.remedy == "correct or remove the file"
 
 
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])

@@ -11,7 +11,7 @@ from msgspec import Struct
 from flowctl.errors import Misconfigured, NotText
 lazy from flowctl.base.text import texts
 
-_PLACE = re.compile(r" \(at line (\d+), column (\d+)\)")
+_REMEDY = "correct or remove the file"
 _HEADER = re.compile(r"\s*(\[\[?)([^\]]+)\]")
 _PAIR = re.compile(
     r"""\s*((?:[\w-]+|"[^"]*"|'[^']*')(?:\s*\.\s*(?:[\w-]+|"[^"]*"|'[^']*'))*)\s*="""
@@ -64,23 +64,10 @@ def parse(text: str, file: str) -> Written:
     try:
         return Written(file, tomllib.loads(text), text)
     except tomllib.TOMLDecodeError as error:
-        raise _syntax_error(str(error), text, file) from error
+        reason = texts.with_character(error.msg, text, error.pos)
+        raise Misconfigured(f"{file}:{error.lineno}: {reason}", remedy=_REMEDY) from error
     except RecursionError:
-        raise _syntax_error("it is nested too deeply", text, file) from None
-
-
-def _syntax_error(reason: str, text: str, file: str) -> Misconfigured:
-    """Return the error for a message of tomllib, with its place and the likely cause."""
-    remedy = "correct or remove the file"
-    if not (match := _PLACE.search(reason)):
-        return Misconfigured(f"{file}: {reason}", remedy=remedy)
-    line = int(match[1])
-    column = int(match[2])
-    reason = reason.replace(match[0], "")
-    if cause := texts.find_pasted_character(text.split("\n")[line - 1][column - 1 :]):
-        reason = f"{cause[0]} is not TOML"
-        remedy = cause[1]
-    return Misconfigured(f"{file}:{line}: {reason}", remedy=remedy)
+        raise Misconfigured(f"{file}: it is nested too deeply", remedy=_REMEDY) from None
 
 
 def line_of(text: str, keys: Sequence[str], word: str = "") -> int:

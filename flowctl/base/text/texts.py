@@ -1,6 +1,5 @@
 """Text of files and pipes, decoded by `portable.formats.charsets`, with the errors of flowctl."""
 
-import re
 import unicodedata
 from collections.abc import Generator
 from contextlib import closing
@@ -13,20 +12,6 @@ from flowctl.portable.formats import charsets
 STDIN = "stdin"
 LONGEST_STREAM = 64 * 2**20
 """Bytes of a text from a pipe or a device, which may have no end."""
-_PASTED = (
-    (re.compile("```"), "a Markdown fence", "remove the lines that begin with ```"),
-    (
-        re.compile("[\u00b4\u2018-\u201f\u00ab\u00bb\u2033]"),
-        "the quotation mark {}",
-        'use " instead',
-    ),
-    (
-        re.compile("[^\\S \t\r\n]|[\u200b\u2060\ufeff]"),
-        "a {name} (U+{code:04X})",
-        "type a plain space",
-    ),
-)
-"""Characters that word processors, chats and web pages substitute for syntax, with remedies."""
 
 
 def decode(content: bytes, name: str) -> str:
@@ -88,14 +73,17 @@ def _not_text(error: charsets.Undecodable) -> NotText:
     )
 
 
-def find_pasted_character(rest: str) -> tuple[str, str] | None:
-    """Return the character at the start of `rest` that is syntax of no format, and the remedy.
+def with_character(reason: str, text: str, position: int) -> str:
+    """Return the message of a parser, with the name of the character at which it has stopped.
 
-    >>> find_pasted_character("\u00a012")
-    ('a no-break space (U+00A0)', 'type a plain space')
+    Only characters beyond ASCII are named: they may be invisible, or look like syntax.
+
+    >>> with_character("invalid value", "a =\u00a012", 3)
+    'invalid value, found U+00A0 (no-break space)'
     """
-    for pattern, reason, remedy in _PASTED:
-        if match := pattern.match(rest):
-            name = unicodedata.name(rest[0], "control character").lower()
-            return reason.format(match[0], name=name, code=ord(rest[0])), remedy
-    return None
+    character = text[position : position + 1]
+    if character.isascii():
+        return reason
+
+    name = unicodedata.name(character, "no name").lower()
+    return f"{reason}, found U+{ord(character):04X} ({name})"

@@ -9,62 +9,49 @@ from __future__ import annotations
 
 import codecs
 import io
+import json
 from collections.abc import Generator
 from typing import BinaryIO
 
 MARK = "\ufeff"
 """The byte-order mark."""
-_MARKED = ("utf-8", "utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be")
-"""The mark of UTF-16-LE is the beginning of that of UTF-32-LE, so it comes later."""
-_BINARY = {
-    b"PK\x03\x04": (
-        "this is a ZIP archive or a workbook (.xlsx, .ods): unpack it, or save it as CSV"
-    ),
-    b"\xd0\xcf\x11\xe0": "this is an Office file (.xls): save it as CSV",
-    b"\x1f\x8b\x08": "this is a gzip file: unpack it",
-}
-"""The remedies for files that users take for text, by their first bytes."""
+_WITH_MARK = ("utf-8-sig", "utf-16", "utf-32")
+"""What `json.detect_encoding` returns for a text that begins with the mark."""
 
 
 class Undecodable(ValueError):
     """A byte is invalid in the encoding of its text; `line` and `column` begin at 1."""
 
-    def __init__(
-        self, byte: int, encoding: str, name: str, line: int, column: int, start: bytes
-    ) -> None:
-        character = bytes([byte]).decode("cp1252", errors="ignore")
-        shown = f' ("{character}" in Windows-1252)' if character.isprintable() and character else ""
-        self.reason = f"the byte 0x{byte:02X}{shown} is not {encoding.upper()}"
-        self.remedy = next(
-            (remedy for magic, remedy in _BINARY.items() if start.startswith(magic)),
-            f"save it as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8 {name}",
-        )
+    remedy = "save it as UTF-8"
+
+    def __init__(self, byte: int, encoding: str, name: str, line: int, column: int) -> None:
+        self.reason = f"the byte 0x{byte:02X} is not {encoding.removesuffix('-sig').upper()}"
         self.name = name
         self.line = line
         self.column = column
         super().__init__(f"{name}:{line}:{column}: {self.reason}; {self.remedy}")
 
 
-def encoding_of(start: bytes, declared: str = "") -> str:
-    """Return the encoding of a text from its first bytes, as a codec without byte-order mark.
+def encoding_of(content: bytes, declared: str = "") -> str:
+    """Return the codec of a text, of which the first four bytes are enough.
 
     Raises:
         ValueError: the declared encoding is needed, but unknown.
     """
-    import json
+    detected = json.detect_encoding(content[:4])
+    if not declared or detected in _WITH_MARK:
+        return detected
 
-    for encoding in _MARKED:
-        if start.startswith(MARK.encode(encoding)):
-            return encoding
-    detected = json.detect_encoding(start[:4])  # by the positions of NULs
     try:
-        "a".encode(declared or detected)  # `lookup` also finds codecs that are not for text
+        "a".encode(declared)  # `lookup` also finds codecs that are not for text
     except LookupError:
         raise ValueError(f'unknown encoding "{declared}"') from None
-    name = codecs.lookup(declared or detected).name
+
+    # The text has no mark, which these three codecs would expect and write.
+    name = codecs.lookup(declared).name
     if name in ("utf-16", "utf-32"):
         return detected if detected.startswith(name) else f"{name}-le"
-    return "utf-8" if name == "utf-8-sig" else name
+    return name.removesuffix("-sig")
 
 
 def decode(content: bytes, name: str, declared: str = "") -> str:
@@ -73,14 +60,14 @@ def decode(content: bytes, name: str, declared: str = "") -> str:
     Raises:
         Undecodable: it is in another encoding, or damaged.
     """
-    encoding = encoding_of(content[:4], declared)
+    encoding = encoding_of(content, declared)
     try:
         return content.decode(encoding).lstrip(MARK)
     except UnicodeDecodeError as error:
-        before = content[: error.start].decode(encoding, errors="replace").lstrip(MARK)
+        before = error.object[: error.start].decode(encoding, errors="replace").lstrip(MARK)
         line = before.count("\n") + 1
         column = len(before) - before.rfind("\n")
-        raise Undecodable(content[error.start], encoding, name, line, column, content[:4]) from None
+        raise Undecodable(error.object[error.start], encoding, name, line, column) from None
 
 
 def encode(text: str, like: bytes, declared: str = "", *, appended: bool = False) -> bytes:
@@ -89,13 +76,16 @@ def encode(text: str, like: bytes, declared: str = "", *, appended: bool = False
     Text that is `appended` gets no mark, unless the file is empty and the declared encoding has
     one.
     """
-    encoding = encoding_of(like[:4], declared)
+    encoding = encoding_of(like, declared)
     if not like:
         return text.encode(declared or encoding)
-    has_mark = encoding in _MARKED and like.startswith(MARK.encode(encoding))
-    if has_mark and not appended:
-        text = MARK + text
-    return text.encode(encoding)
+    if encoding not in _WITH_MARK:
+        return text.encode(encoding)
+
+    # These codecs would always write the mark, and use the byte order of this machine.
+    order = "be" if like.startswith((codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)) else "le"
+    unmarked = "utf-8" if encoding == "utf-8-sig" else f"{encoding}-{order}"
+    return (text if appended else MARK + text).encode(unmarked)
 
 
 def lines(stream: BinaryIO, name: str, declared: str = "") -> Generator[str, None, None]:
@@ -105,19 +95,16 @@ def lines(stream: BinaryIO, name: str, declared: str = "") -> Generator[str, Non
         Undecodable: a line is in another encoding, or damaged; those before it were returned.
     """
     buffered = stream if isinstance(stream, io.BufferedReader) else io.BufferedReader(stream)  # type: ignore[type-var]
-    start = buffered.peek(4)[:4]
-    encoding = encoding_of(start, declared)
+    encoding = encoding_of(buffered.peek(4), declared)
     errors = "strict" if encoding.startswith(("utf-16", "utf-32")) else "surrogateescape"
     text = io.TextIOWrapper(buffered, encoding, errors=errors, newline="")
 
     number = 0
     try:
         for number, line in enumerate(text, 1):
-            yield _check_line(
-                line.lstrip(MARK) if number == 1 else line, encoding, name, number, start
-            )
+            yield _check_line(line.lstrip(MARK) if number == 1 else line, encoding, name, number)
     except UnicodeDecodeError as error:
-        raise Undecodable(error.object[error.start], encoding, name, number + 1, 1, start) from None
+        raise Undecodable(error.object[error.start], encoding, name, number + 1, 1) from None
     finally:
         if not stream.closed:  # each wrapper would close it
             text.detach()
@@ -125,11 +112,11 @@ def lines(stream: BinaryIO, name: str, declared: str = "") -> Generator[str, Non
                 buffered.detach()
 
 
-def _check_line(line: str, encoding: str, name: str, number: int, start: bytes) -> str:
+def _check_line(line: str, encoding: str, name: str, number: int) -> str:
     """Return a line if all of its bytes were decoded."""
     try:
         line.encode()
     except UnicodeEncodeError as error:
         byte = ord(line[error.start]) & 0xFF  # as "surrogateescape" hides it
-        raise Undecodable(byte, encoding, name, number, error.start + 1, start) from None
+        raise Undecodable(byte, encoding, name, number, error.start + 1) from None
     return line

@@ -6,7 +6,6 @@ Only ConnectionError and TimeoutError mean that the request may be repeated. The
 
 from __future__ import annotations
 
-import codecs
 import socket
 import ssl
 import time
@@ -186,9 +185,9 @@ def text_of(response: Response, name: str) -> str:
     """
     declared = response.headers.get_content_charset() or ""
     # As in browsers: what is declared as Latin-1 has the euro sign and the quotes of Windows.
-    with suppress(LookupError, charsets.Undecodable):
-        if codecs.lookup(declared).name == "iso8859-1":
-            return charsets.decode(response.body, name, "cp1252")
+    if charsets.encoding_of(response.body, declared) == "iso8859-1":
+        declared = "cp1252"
+
     try:
         return charsets.decode(response.body, name, declared)
     except charsets.Undecodable as error:

@@ -2,34 +2,33 @@
 
 import base64
 import binascii
-import codecs
 import gzip
 import io
 import re
 import zlib
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
 from email.message import Message as MimeHeaders
-from email.parser import HeaderParser
 from email.utils import collapse_rfc2231_value
+from typing import TYPE_CHECKING
 from urllib.parse import unquote_to_bytes
+
+from python_multipart.exceptions import FormParserError
+from python_multipart.multipart import MultipartParser, MultipartState
 
 from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import JSON
-from flowctl.portable.formats import json_values
+from flowctl.portable.formats import charsets, json_values
 from flowctl.services.calls import calls
+
+if TYPE_CHECKING:
+    from python_multipart.multipart import MultipartCallbacks
 
 FORM, MULTIPART = "application/x-www-form-urlencoded", "multipart/form-data"
 MAX_FIELDS = 1000
 _MAX_HEADER = 4096
-"""Bytes of the headers of a field, and characters of a content type."""
-_MARKS = (
-    (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
+"""Bytes of a header of a field, and characters of a content type."""
 _NO_CHARSETS = ("idna", "punycode", "unicode-escape", "raw-unicode-escape", "undefined")
 """Codecs of Python that no document has; some take quadratic time."""
 _XML_CHARSET = re.compile(rb"""<\?xml[^>]{0,200}?encoding\s*=\s*["']([\w.-]+)""")
@@ -40,6 +39,14 @@ _ReadJson = Callable[[str | bytes], Payload]
 
 class UnsupportedType(InvalidInput):
     """The server, or the function, cannot read a body of this type."""
+
+
+@dataclass
+class _Part:
+    """A field of a multipart form."""
+
+    headers: MimeHeaders = field(default_factory=MimeHeaders)
+    content: bytearray = field(default_factory=bytearray)
 
 
 def decompress(body: bytes, encoding: str, limit: int) -> bytes:
@@ -103,7 +110,7 @@ def payload_of(
     if kind == MULTIPART:
         return _form(_parts(body, _parameter(header, "boundary")))
     if is_form(body, content_type):
-        return _form(_fields(body, charset))
+        return _form(_fields(body, charset or "UTF-8"))
     if not is_text_or_bytes(content_type):
         return _json(_text(body, charset) if charset and body else body or b"null", read_json)
 
@@ -133,17 +140,23 @@ def _parameter(headers: MimeHeaders, name: str, header: str = "content-type") ->
 
 def _text(content: bytes, charset: str) -> str:
     """Decode text; a byte order mark overrides the charset."""
-    name = next((name for mark, name in _MARKS if content.startswith(mark)), charset or "UTF-8")
+    unknown = f"unknown charset {charset[:40]!r}"
     try:
-        if codecs.lookup(name).name in _NO_CHARSETS:
-            raise LookupError(name)
-        text = content.decode(name)
+        encoding = charsets.encoding_of(content, charset)
+    except ValueError as error:
+        raise UnsupportedType(unknown, remedy="use UTF-8") from error
+    if encoding in _NO_CHARSETS:
+        raise UnsupportedType(unknown, remedy="use UTF-8")
+
+    remedy = "name its charset in Content-Type, or send it as application/octet-stream"
+    try:
+        text = charsets.decode(content, "the text", charset)
         text.encode()  # UTF-7 can contain halves of characters
+    except charsets.Undecodable as error:
+        place = f"line {error.line}, column {error.column}"
+        raise InvalidInput(f"{place} of the text: {error.reason}", remedy=remedy) from error
     except UnicodeError as error:
-        remedy = "name its charset in Content-Type, or send it as application/octet-stream"
-        raise InvalidInput(f"the text is not {name}", remedy=remedy) from error
-    except (LookupError, ValueError) as error:
-        raise UnsupportedType(f"unknown charset {name[:40]!r}", remedy="use UTF-8") from error
+        raise InvalidInput(f"the text is not {encoding}", remedy=remedy) from error
     return text
 
 
@@ -175,42 +188,67 @@ def _check_count(fields: int) -> None:
 def _fields(body: bytes, charset: str) -> Iterator[tuple[str, object]]:
     """Yield the names and values of a form in the syntax of URLs."""
     _check_count(body.count(b"&") + 1)
-    for field in filter(None, body.rstrip(b"\r\n").replace(b"+", b" ").split(b"&")):
-        name, _, value = field.partition(b"=")
+    for pair in filter(None, body.rstrip(b"\r\n").replace(b"+", b" ").split(b"&")):
+        name, _, value = pair.partition(b"=")
         yield _text(unquote_to_bytes(name), charset), _text(unquote_to_bytes(value), charset)
 
 
 def _parts(body: bytes, boundary: str) -> Iterator[tuple[str, object]]:
     """Yield the fields of RFC 7578; a file is an object with its content as base64."""
-    delimiter = b"\r\n--" + boundary.encode(errors="replace")
-    fields, end, _ = (b"\r\n" + body).partition(delimiter + b"--")
-    if not (boundary and end):
-        raise InvalidInput(
-            "the form does not end with its boundary", remedy="let the client set Content-Type"
-        )
-    _check_count(fields.count(delimiter))
-
-    for part in fields.split(delimiter)[1:]:
-        head, gap, content = part.partition(b"\r\n\r\n")
-        is_valid = gap and len(head) <= _MAX_HEADER
-        headers = HeaderParser().parsestr(
-            head.lstrip().decode(errors="replace") if is_valid else ""
-        )
-
+    for part in _split(body, boundary):
+        headers = part.headers
         is_file = headers.get_param("filename", None, "content-disposition") is not None
         name = _parameter(headers, "name", "content-disposition") or ("file" if is_file else "")
         if not name:
             raise InvalidInput("a field of the form has no name", remedy="see RFC 7578")
 
         kind = headers.get_content_type()
-        content = _decoded(content, headers)
+        content = _decoded(bytes(part.content), headers)
         if not is_file and (kind.startswith("text/") or kind.endswith(("json", "xml"))):
-            yield name, _text(content, _parameter(headers, "charset"))
+            yield name, _text(content, _parameter(headers, "charset") or "UTF-8")
             continue
 
         filename = _parameter(headers, "filename", "content-disposition")
         text = base64.b64encode(content).decode()
         yield name, {"filename": filename, "content_type": kind, "content": text}
+
+
+def _split(body: bytes, boundary: str) -> list[_Part]:
+    """Return the parts of a multipart form."""
+    remedy = "let the client write the form and set Content-Type"
+    if not boundary:
+        raise InvalidInput("Content-Type names no boundary of the form", remedy=remedy)
+
+    parts: list[_Part] = []
+    name = bytearray()
+    value = bytearray()
+
+    def begin_part() -> None:
+        parts.append(_Part())
+        _check_count(len(parts))
+
+    def end_header() -> None:
+        parts[-1].headers[name.decode()] = value.decode(errors="replace")
+        name.clear()
+        value.clear()
+
+    callbacks: MultipartCallbacks = {
+        "on_part_begin": begin_part,
+        "on_header_field": lambda data, start, end: name.extend(data[start:end]),
+        "on_header_value": lambda data, start, end: value.extend(data[start:end]),
+        "on_header_end": end_header,
+        "on_part_data": lambda data, start, end: parts[-1].content.extend(data[start:end]),
+    }
+    try:
+        marker = boundary.encode(errors="replace")
+        parser = MultipartParser(marker, callbacks, max_header_size=_MAX_HEADER)
+        parser.write(body)
+    except FormParserError as error:
+        raise InvalidInput(f"the form is damaged: {error}", remedy=remedy) from error
+
+    if parser.state != MultipartState.END:
+        raise InvalidInput("the form does not end with its boundary", remedy=remedy)
+    return parts
 
 
 def _decoded(content: bytes, headers: MimeHeaders) -> bytes:

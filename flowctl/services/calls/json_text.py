@@ -1,4 +1,4 @@
-"""Parse JSON input strictly; errors name the likely cause and the remedy."""
+"""Parse JSON input strictly; errors name the position and a remedy."""
 
 import json
 import re
@@ -8,18 +8,6 @@ from flowctl.errors import InvalidInput, NotText
 from flowctl.portable.formats import json_values
 lazy from flowctl.base.text import texts
 
-_CAUSES = (
-    (
-        "['`\u00b4\u2018-\u201f\u00ab\u00bb\u2033]",
-        "the quote {}",
-        'JSON quotes with " only',
-    ),
-    ("@", "an @", "to send the content of a file, write: - < FILE"),
-    (r"//|/\*|#", "a comment", "JSON has no comments: remove it"),
-    (r"(True|False|None|undefined|nil)\b", "the word {}", "write true, false or null"),
-    ("[^\\S \t\r\n]|[\u200b\u2060\ufeff]", "a non-standard space", "type a space"),
-)
-"""Common mistakes in JSON, with remedies."""
 _ESCAPE = r"(?i)\\(?:ud[89ab]\w\w\\ud[c-f]\w\w|(?P<half>ud[89a-f][0-9a-f]{2})|.)"
 _REMEDY = """write text as '"text"', or add --text to call and send"""
 
@@ -38,7 +26,7 @@ def normalize(content: str | bytes) -> bytes:
     try:
         return json_values.dump(json_values.parse(text)).encode()  # 1e999 is no JSON
     except json_values.RepeatedKey as error:
-        raise _not_json(_repeated_key(text), "remove or rename one of them") from error
+        raise _not_json(str(error), "remove or rename one of them") from error
     except json.JSONDecodeError as error:
         reason, remedy = _cause(error)
         raise _not_json(f"{_position_text(text, error.pos)}: {reason}", remedy) from error
@@ -93,46 +81,12 @@ def _position_text(text: str, position: int) -> str:
     return f"line {line}, column {column}" if "\n" in text.strip() else f"column {column}"
 
 
-_TOKEN = r'"(?:[^"\\]|\\.)*"|[][{},:]'
-
-
-def _repeated_key(text: str) -> str:
-    """Return the first repeated key of some JSON text and its place."""
-    # For each open object, its keys with their positions; None for an open list.
-    levels: list[dict[str, int] | None] = []
-    before = ""
-
-    for token in re.finditer(_TOKEN, text):
-        mark = token[0][0]
-        if mark in "{[":
-            levels.append({} if mark == "{" else None)
-        elif mark in "}]":
-            levels.pop()
-        elif mark == '"' and before in "{," and levels and (keys := levels[-1]) is not None:
-            first = keys.setdefault(json.loads(token[0]), token.start())
-            if first != token.start():
-                return (
-                    f"{_position_text(text, token.start())}: "
-                    f"the key {token[0]} is already at {_position_text(text, first)}"
-                )
-        before = mark
-
-    return "an object has a duplicate key"
-
-
 def _cause(error: json.JSONDecodeError) -> tuple[str, str]:
     """Return the cause of an error at a position, and the remedy."""
-    rest = error.doc[error.pos :]
-    before = error.doc[: error.pos].rstrip()
     if not error.doc.strip():
         return "it is empty", "write null to send nothing"
-    if rest.startswith("```"):
-        return "a Markdown fence", "remove the lines that begin with ```"
-    if rest.startswith(("}", "]")) and before.endswith(","):
-        return f"a comma before {rest[0]}", "remove the comma"
-    if not rest.strip():
+    if not error.doc[error.pos :].strip():
         return "the value is not complete", "with --each, write each value on one line: jq -c"
-    for pattern, reason, remedy in _CAUSES:
-        if match := re.match(pattern, rest):
-            return reason.format(match[0]), remedy
-    return error.msg[0].lower() + error.msg[1:], _REMEDY
+
+    reason = error.msg[0].lower() + error.msg[1:]
+    return texts.with_character(reason, error.doc, error.pos), _REMEDY

@@ -25,7 +25,8 @@ from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import Control
 lazy from flowctl.model.calls import field_paths, webhook_signatures
 lazy from flowctl.recipe.load import event_checks
-lazy from flowctl.services.calls import argument_checks, calls, http_bodies, json_text
+lazy from flowctl.services.calls import argument_checks, calls, json_text
+lazy from flowctl.services.calls.http_bodies import is_form, payload_of  # needs the extra `api`
 
 _log = logging.getLogger(__name__)
 _DELIVERY_IDS = {
@@ -184,9 +185,8 @@ def _value(socket: Socket, body: bytes, content_type: str) -> Payload:
             _log.warning("webhook %s: half a character in a delivery became U+FFFD", name)
         return calls.json_payload(whole)
 
-    value = http_bodies.payload_of(body, content_type, read_json)
-    is_form = http_bodies.is_form(body, content_type)
-    is_wrapped = is_form and webhook.signature in (Scheme.GITHUB, Scheme.SLACK)
+    value = payload_of(body, content_type, read_json)
+    is_wrapped = is_form(body, content_type) and webhook.signature in (Scheme.GITHUB, Scheme.SLACK)
     document = field_paths.find("payload", value) if is_wrapped else None
     return read_json(document) if isinstance(document, str) else value
 

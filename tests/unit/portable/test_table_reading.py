@@ -114,14 +114,12 @@ def test_lossy_input_is_rejected_before_the_first_row(text: str, message: str) -
         next(tables.read(text, "a.csv"))
 
 
-@pytest.mark.parametrize(
-    ("content", "kind"),
-    [(gzip.compress(b"a,b", mtime=0), "gzip"), (b"PK\x03\x04\x14\0\xa4", "workbook")],
-)
-def test_compressed_files_are_not_mistaken_for_a_code_page(content: bytes, kind: str) -> None:
-    with pytest.raises(charsets.Undecodable, match=kind):
+@pytest.mark.parametrize("content", [gzip.compress(b"a,b", mtime=0), b"PK\x03\x04\x14\0\xa4"])
+def test_compressed_files_are_refused(content: bytes) -> None:
+    message = r"^a.csv:1:\d: the byte .* is not UTF-8; save it as UTF-8$"
+    with pytest.raises(charsets.Undecodable, match=message):
         charsets.decode(content, "a.csv")
-    with pytest.raises(charsets.Undecodable, match=kind):
+    with pytest.raises(charsets.Undecodable, match=message):
         list(charsets.lines(io.BytesIO(content), "a.csv"))
 
 

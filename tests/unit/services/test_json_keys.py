@@ -1,4 +1,4 @@
-"""Repeated keys in JSON are refused with the places of both."""
+"""Repeated keys in JSON are refused with their name."""
 
 import pytest
 
@@ -10,13 +10,10 @@ from flowctl.services.calls.json_text import normalize
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ('{"a": 1, "a": 2}', 'column 10: the key "a" is already at column 2'),
-        (
-            '[{"a": ["a", "a", {"b": "}"}],\n  "b": ",",\n  "a": null}]',
-            'line 3, column 3: the key "a" is already at line 1, column 3',
-        ),
-        ('{"\\"": {}, "x": "\\\\", "\\u0022": 1}', r'column 23: the key "\u0022" is already'),
-        ('[{"é": 1}, {"é": 1, "é": 1}]', "column 21: the key"),
+        ('{"a": 1, "a": 2}', 'duplicate key "a"'),
+        ('[{"a": ["a", "a", {"b": "}"}],\n  "b": ",",\n  "a": null}]', 'duplicate key "a"'),
+        ('{"b": {}, "\\u0062": 1}', 'duplicate key "b"'),
+        ('[{"é": 1}, {"é": 1, "é": 1}]', 'duplicate key "é"'),
     ],
 )
 def test_a_repeated_key_is_refused(text: str, reason: str) -> None:
