@@ -4,8 +4,8 @@ import logging
 from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime, timedelta
 from functools import partial
-from types import MappingProxyType, TracebackType
-from typing import TYPE_CHECKING, Literal, Self
+from types import TracebackType
+from typing import Literal, Self
 
 from msgspec import structs
 
@@ -28,6 +28,13 @@ lazy from flowctl.client import local
 lazy from flowctl.client import rollouts as rollout_handles
 lazy from flowctl.model.calls import run_queries
 lazy from flowctl.model.calls import tags as run_tags
+lazy from flowctl.model.calls.causes import Explanation
+lazy from flowctl.model.calls.comparisons import Comparison
+lazy from flowctl.model.calls.replay_plans import ReplayPlan
+lazy from flowctl.model.calls.tags import FoundRun
+lazy from flowctl.model.calls.waits import Wait
+lazy from flowctl.model.listed_runs import ListedRun
+lazy from flowctl.portable.tasks.runs import DeletedCalls
 lazy from flowctl.recipe.syntax import times
 lazy from flowctl.services.calls import calls, canvases, failed_calls, failures
 lazy from flowctl.services.cluster import processors
@@ -52,15 +59,6 @@ lazy from flowctl.services.runs import (
     tagged_deletions,
 )
 lazy from flowctl.services.waits import waits
-
-if TYPE_CHECKING:
-    from flowctl.model.calls.causes import Explanation
-    from flowctl.model.calls.comparisons import Comparison
-    from flowctl.model.calls.replay_plans import ReplayPlan
-    from flowctl.model.calls.tags import FoundRun
-    from flowctl.model.calls.waits import Wait
-    from flowctl.model.listed_runs import ListedRun
-    from flowctl.portable.tasks.runs import DeletedCalls
 
 
 class Flow:
@@ -437,7 +435,7 @@ class Flow:
     @staticmethod
     def run_local(
         recipe: local.Recipes,
-        inputs: Mapping[str, Iterable[object]] = MappingProxyType({}),
+        inputs: Mapping[str, Iterable[object]] = frozendict(),
         *,
         variables: Mapping[str, object] | None = None,
         timeout: Duration = 0.0,

@@ -32,7 +32,9 @@ from flowctl.services.calls.replies import PendingCall
 lazy from flowctl.client import cut_warnings
 lazy from flowctl.model.calls import approvals as decisions
 lazy from flowctl.model.calls import tags as tag_model
+lazy from flowctl.model.calls.dropped_sends import DroppedSends
 lazy from flowctl.output.render.calls import traces
+lazy from flowctl.portable.tasks.run_summaries import RunSummary
 lazy from flowctl.services import waiting
 lazy from flowctl.services.calls import (
     approvals,
@@ -49,11 +51,8 @@ lazy from flowctl.services.runs import run_cancellations, run_results
 lazy from flowctl.services.runs.run_results import RunEnd
 lazy from flowctl.services.waits import waits
 
-if TYPE_CHECKING:
-    from flowctl.model.calls.dropped_sends import DroppedSends
+if TYPE_CHECKING:  # a dataclass would resolve a lazy import at once
     from flowctl.model.calls.tags import Tag
-    from flowctl.portable.tasks.run_summaries import RunSummary
-
 
 QUEUED = "queued"
 """The status of a call that no worker has received yet."""

@@ -17,7 +17,7 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from copy import copy
-from typing import TYPE_CHECKING, Any, Literal, Self, overload
+from typing import Any, Literal, Self, overload
 
 from flowctl.base.clock import within
 from flowctl.client.handles import Handle
@@ -32,9 +32,7 @@ from flowctl.model.calls.values import JSON
 from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.tasks import compositions
 from flowctl.portable.tasks.compositions import Chain, Composable, Composition
-
-if TYPE_CHECKING:
-    from flowctl.client.session import ClientSession
+lazy from flowctl.client.session import ClientSession
 
 ERRORS = ("stop", "keep")
 

@@ -4,7 +4,7 @@ import atexit
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from flowctl.base.clock import within
 from flowctl.base.config.settings import load
@@ -30,11 +30,9 @@ lazy from flowctl.client.compositions import app_of, canvas_of
 lazy from flowctl.client.django_tasks import TASKS
 lazy from flowctl.client.runs import RunClient
 lazy from flowctl.client.schedules import ScheduleClient
+lazy from flowctl.portable.tasks.approvals import Approval
 lazy from flowctl.services.calls import calls, keyed_schedules, streams
-
-if TYPE_CHECKING:
-    from flowctl.portable.tasks.approvals import Approval
-    from flowctl.services.control import Control
+lazy from flowctl.services.control import Control
 
 
 class ClusterDispatcher(Dispatcher):
