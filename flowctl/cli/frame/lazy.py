@@ -3,6 +3,7 @@
 `--help` and completion of command names import no command.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 from functools import cache, partial
 from importlib import import_module
@@ -17,7 +18,7 @@ from flowctl.cli.frame.effects import EFFECTS, Changes
 from flowctl.cli.frame.handled_options import WARNINGS
 from flowctl.cli.frame.occurrences import note_words
 from flowctl.cli.frame.streams import write_stderr
-from flowctl.cli.frame.typer_internals import type_label
+from flowctl.cli.frame.typer_internals import hide_type, type_label
 lazy from flowctl.cli.frame.given_options import checked
 
 _NUMBERS = frozenset({"<int>", "<int range>"})
@@ -188,6 +189,7 @@ def format_help(command: Any) -> Any:
             is_plain = parameter.required or parameter.metavar.startswith("[")
             usage = parameter.metavar if is_plain else f"[{parameter.metavar}]"
             parameter.get_usage_pieces = partial(_usage, usage)
+            hide_type(parameter)
 
     subcommands = list(getattr(command, "commands", {}).values())
     for subcommand in subcommands:
@@ -222,14 +224,14 @@ def _write_examples(examples: str, ctx: Any, formatter: Any) -> None:
 
 
 def _placeholder(option: Any, ctx: typer.Context) -> str | None:
-    """Return the placeholder of an option's value in help; None to use that of its type."""
+    """Return the placeholder of an option's value in help; None if it takes no value."""
     if option.is_flag:
         return None
     label = type_label(option, ctx)
     if label in _NUMBERS:
         return "N"
-    if label not in _TEXTS:
-        return None
+    if label not in _TEXTS:  # choices are listed alike, also if the option can be repeated
+        return re.sub(r"^<list\[(.*)\]>$", r"<\1>", label)
     name: str = max(option.opts, key=len).lstrip("-")
     return _PLACEHOLDERS.get(name, name.upper())
 

@@ -32,6 +32,11 @@ def type_label(option: Any, ctx: typer.Context) -> str:
     return str(option.display_type(ctx))
 
 
+def hide_type(argument: Any) -> None:
+    """Show only the name of an argument in help, without a type such as `<list[str]>`."""
+    argument.display_type_rich = lambda **_: None
+
+
 def _skip_needless_conversion(kind: Any) -> None:
     """Skip the conversion of values that already have the right type.
 

@@ -10,7 +10,7 @@ import pytest
 import typer
 
 from flowctl.cli.app import COMMANDS
-from flowctl.cli.frame.typer_internals import CommandLineError, error_message
+from flowctl.cli.frame.typer_internals import error_message
 from flowctl.errors import InvalidInput
 from flowctl.output.render.basics.kinds import address
 from tests.support import advice
@@ -116,7 +116,7 @@ def fault_of(mention: advice.Mention, *, is_remedy: bool) -> str:
         return error.message
     except typer.Exit:  # a group has printed its help
         return "no subcommand" if is_remedy and not is_help else ""
-    except CommandLineError as error:
+    except typer.TyperException as error:
         message = error_message(error)
         is_incomplete = message.startswith("Missing") or "requires an argument" in message
         has_computed_value = COMPUTED in message and "extra argument" not in message

@@ -10,7 +10,6 @@ import typer
 
 from flowctl.cli.app import COMMANDS
 from flowctl.cli.frame.lazy import load
-from flowctl.cli.frame.typer_internals import CommandLineError
 from tests.support import advice
 
 
@@ -58,5 +57,5 @@ def test_the_help_of_a_command_ends_with_valid_examples(path: str) -> None:
 
 def test_an_example_with_an_unknown_option_or_argument_is_refused() -> None:
     for line in ("flowctl scale price=4 --speed 3", "flowctl undo 1 2", "flowctl queue look x"):
-        with pytest.raises(CommandLineError):
+        with pytest.raises(typer.TyperException):
             parse_line(line)

@@ -82,4 +82,4 @@ def test_a_malformed_value_is_refused() -> None:
         run(Job(name="a"), "--delay", "soon")
     with pytest.raises(InvalidInput, match="--env: expected KEY=VALUE"):
         run(Job(name="a"), "--env", "A")
-    assert "not in the range" in run(Job(name="a"), "-m", "0")[1]
+    assert "greater than or equal to 1" in run(Job(name="a"), "-m", "0")[1]
