@@ -25,7 +25,9 @@ app.conf.update(
     worker_pool=os.environ.get("POOL", "prefork"),
     worker_max_tasks_per_child=int(os.environ.get("MOST_TASKS", "0")) or None,
     worker_max_memory_per_child=int(os.environ.get("MOST_KIB", "0")) or None,
+    worker_pool_start_method=os.environ.get("START_METHOD", "fork"),
 )
+IMPORTED_BY = os.getpid()
 ARRIVED: list[int] = []
 
 
@@ -44,6 +46,11 @@ def pid(megabytes: int = 0, fails: bool = False) -> int:
     if fails:
         raise ValueError(os.getpid())
     return os.getpid()
+
+
+@app.task(name="is_forked")
+def is_forked() -> bool:
+    return os.getpid() != IMPORTED_BY
 
 
 @app.task(name="spread")

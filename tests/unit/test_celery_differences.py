@@ -10,6 +10,7 @@ from celery import Celery, bootsteps, signals
 from celery.app.defaults import DEFAULTS
 from celery.bin.beat import beat as beat_command
 from celery.bin.worker import worker as worker_command
+from celery.exceptions import CDeprecationWarning
 from celery.utils.dispatch import Signal
 from celery.worker.control import Panel
 from kombu import Exchange, Queue
@@ -22,10 +23,6 @@ from flowctl.portable.celery.description import django_queues
 from flowctl.portable.celery.differences import differences
 
 MOVED = {"broker_transport": "flowctl.celery:Transport", "result_backend": "flowctl://"}
-OF_NEWER_RELEASES = """beat_enable_remote_control beat_remote_control_max_tick_age
-broker_pool_acquire_timeout database_engine_callback result_chord_expires result_failure_expires
-task_acks_on_failure task_acks_on_timeout task_repr_maxlevels task_retry_on_worker_lost
-worker_log_datefmt worker_pool_start_method worker_task_log_datefmt""".split()  # noqa: SIM905
 
 
 @pytest.fixture(autouse=True)
@@ -50,7 +47,7 @@ def subjects(app: Celery, *tasks: Any) -> list[str]:
 
 
 def test_every_setting_signal_and_option_of_celery_is_classified() -> None:
-    names = [(name, support.SETTINGS) for name in (*DEFAULTS, *OF_NEWER_RELEASES)]
+    names = [(name, support.SETTINGS) for name in DEFAULTS]
     names += [(n, support.SIGNALS) for n, item in vars(signals).items() if isinstance(item, Signal)]
     options = (*worker_command.params, *beat_command.params)
     names += [(option.name.replace("_", "-"), support.COMMAND_OPTIONS) for option in options]
@@ -123,7 +120,8 @@ def test_options_name_their_tasks_unless_a_setting_gives_them() -> None:
     urgent = [app.task(nothing, name=name, shared=False, priority=9) for name in "abcde"]
     batch = app.task(nothing, name="f", shared=False, Strategy="batches:strategy")
     expected = ["task_default_priority, priority (a, b, c and 2 more)", "Strategy (f)"]
-    assert subjects(app, *urgent, batch) == expected
+    with pytest.warns(CDeprecationWarning, match="'priority' task attribute"):
+        assert subjects(app, *urgent, batch) == expected
 
 
 def test_what_leaves_nothing_to_do_is_not_listed() -> None:

@@ -96,7 +96,8 @@ class Worker(WorkController):  # type: ignore[misc]
         self._warn_of_bootsteps()
 
         hooks = ServerHooks(self.announce, self._before_fork, self.run_command, self._stop_main)
-        fork_server.serve(expects_forks=pool == "prefork", hooks=hooks)
+        is_spawned = app.conf.get("worker_pool_start_method") == "spawn"
+        fork_server.serve(expects_forks=pool == "prefork" and not is_spawned, hooks=hooks)
         if not self.is_beat:
             app.loader.init_worker_process()
             signals.worker_process_init.send(sender=self._process_sender)

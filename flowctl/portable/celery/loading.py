@@ -10,6 +10,7 @@ from flowctl.portable.celery.command_lines import Command, lines_of, worker_for
 
 _WORKER_SETTINGS = {
     "pool": "worker_pool",
+    "pool_start_method": "worker_pool_start_method",
     "concurrency": "worker_concurrency",
     "max_tasks_per_child": "worker_max_tasks_per_child",
     "max_memory_per_child": "worker_max_memory_per_child",

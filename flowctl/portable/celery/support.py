@@ -38,6 +38,7 @@ _EVENTS = (
     "no effect: no events are sent, so Flower and `celery events` show nothing; "
     "use `flowctl ui`, `flowctl events` or /metrics"
 )
+_SPAWN = "with `spawn`, executors are not forked, and each imports the application"
 _NO_WORKER = "no effect: Celery's worker does not run"
 _EXPIRES = "no effect: results are kept as long as calls; set that with `flowctl gc --keep`"
 _OTHER_STORE = Unlisted("no effect: it configures other result backends")
@@ -104,6 +105,7 @@ SETTINGS = {
         "patches, and otherwise in threads. With prefork, each executor has a different seed "
         "for the random generators that the application has not seeded"
     ),
+    "worker_pool_start_method": Unlisted(_SPAWN),
     "worker_autoscaler": Harmless("no effect; set `scale` of the processors"),
     "worker_max_tasks_per_child worker_max_memory_per_child": Unlisted(
         "executors are replaced as in Celery; an executor with a container or GPUs "
@@ -156,12 +158,14 @@ TASK_OPTIONS = {
 COMMAND_OPTIONS = {
     "queues exclude-queues hostname pool concurrency autoscale include loglevel time-limit "
     "soft-time-limit max-tasks-per-child max-memory-per-child beat scheduler max-interval": SAME,
+    "pool-start-method": Unlisted(_SPAWN),
     "uid gid umask": "no effect: tasks run as the user of the agent; set `run_as` in a recipe",
     "purge": "no effect: waiting tasks run; remove them with `flowctl queue purge`",
     "logfile": Harmless("no effect; read the logs with `flowctl logs`"),
     "task-events": Harmless(_EVENTS),
     "detach pidfile executable statedb schedule schedule-filename optimization "
-    "prefetch-multiplier disable-prefetch heartbeat-interval without-*": Unlisted(_NO_WORKER),
+    "prefetch-multiplier disable-prefetch heartbeat-interval without-* "
+    "remote-control": Unlisted(_NO_WORKER),
 }
 """The options of `celery worker` and `celery beat`, without their leading dashes."""
 
