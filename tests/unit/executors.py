@@ -12,7 +12,6 @@ from agentd.execution.launch import Launched, kill_group, spawn
 from tests.support.inbox import TIMEOUT
 
 BASE = getattr(sys, "_base_executable", sys.executable)
-PYTHONS = [BASE, *filter(None, os.environ.get("FLOWCTL_TEST_PYTHONS", "").split(":"))]
 
 
 class Bench:

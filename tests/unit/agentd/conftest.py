@@ -1,4 +1,4 @@
-"""Executors on the bench, on this Python and on those that FLOWCTL_TEST_PYTHONS names."""
+"""Executors on the bench, on this Python and on the oldest that they support."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -7,16 +7,23 @@ from typing import Any
 import pytest
 
 from agentd.execution.frames import Kind
-from tests.unit.executors import PYTHONS, Bench
+from tests.support.pythons import oldest_python
+from tests.unit.executors import BASE, Bench
 
 
-@pytest.fixture(params=PYTHONS, ids=[Path(python).name for python in PYTHONS])
-def benches(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Any]:
+@pytest.fixture(params=["own", pytest.param("oldest", marks=pytest.mark.slow)])
+def python(request: pytest.FixtureRequest) -> str:
+    """The interpreter of executors."""
+    return BASE if request.param == "own" else oldest_python()
+
+
+@pytest.fixture
+def benches(python: str, tmp_path: Path) -> Iterator[Any]:
     """A maker of executors; all end with the test."""
     made: list[Bench] = []
 
     def make(env: dict[str, str] | None = None, **setup: Any) -> Bench:
-        bench = Bench(request.param, tmp_path, env)
+        bench = Bench(python, tmp_path, env)
         made.append(bench)
         base = {"kind": "code", "output_cap": 1 << 20, "frame_cap": 1 << 20}
         bench.send(Kind.SETUP, **(base | setup))

@@ -17,7 +17,7 @@ from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus
 from tests.support import executor_harness
 from tests.support.flows import NOW, item, route
-from tests.unit.executors import PYTHONS, Bench
+from tests.unit.executors import Bench
 from tests.unit.function_kinds import CASES, CODE, FUNCTIONS, Case, is_locked
 
 KINDS = [(kind, calls) for kind in FUNCTIONS for calls in (1, 3)]
@@ -122,23 +122,20 @@ async def holding(_):
     lock = open("lock", "w")
     fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     raise KeyError(1)
-class ExceptionGroup(Exception):
-    def __init__(self, *exceptions): self.exceptions = exceptions
-def backport(_): raise ExceptionGroup(ExceptionGroup(KeyError(1)))
+def nested(_): raise ExceptionGroup("outer", [ExceptionGroup("inner", [KeyError(1)])])
 """
 
 
-@pytest.mark.parametrize("python", PYTHONS)
 def test_frames_and_groups_on_each_python(python: str, tmp_path: Path) -> None:
     bench = Bench(python, tmp_path)
     try:
-        tasks = ["request", "state", "holding", "backport"]
+        tasks = ["request", "state", "holding", "nested"]
         bench.send(Kind.SETUP, kind="code", code=BACKGROUND, tasks=tasks)
         assert bench.next().kind is Kind.READY
         assert bench.failure("request")["type"] == "ConnectionError"
         assert bench.result("state") == "reconnected"  # its frame was in the traceback
         assert bench.failure("holding")["type"] == "KeyError"
         assert not is_locked(tmp_path / "lock")
-        assert bench.failure("backport")["type"] == "KeyError"
+        assert bench.failure("nested")["type"] == "KeyError"
     finally:
         bench.close()
