@@ -93,6 +93,6 @@ def _private(text: str) -> X25519PrivateKey:
 
 def _bytes(text: str) -> bytes:
     try:
-        return base64.urlsafe_b64decode(text)
+        return base64.b64decode(text, altchars=b"-_", ignorechars=b" \t\r\n")
     except binascii.Error as error:
         raise Malformed("not base64") from error

@@ -16,7 +16,8 @@ _REMARK = re.compile(r"\s*\([^)]*\)$")
 """The age that `show` prints after a time."""
 _AGO = " ago"
 _YESTERDAY = re.compile(r"yesterday[ T]+(?=\d\d:\d\d)")
-_OF_DAY = re.compile(r"\d\d:\d\d")
+_OF_DAY = re.compile(r"([01]\d|2[0-3]):\d\d")
+"""Not 24:00, which Python reads as the next day: the latest one is the start of today."""
 _OF_YEAR = re.compile(r"\d\d-\d\d[ T]")
 _PRECISIONS = tuple(
     (re.compile(form), timedelta(**length))

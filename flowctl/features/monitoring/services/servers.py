@@ -290,9 +290,13 @@ def _responds(hostname: str, port: int, timeout: float, with_handshake: bool) ->
     return True
 
 
-def _close_in_order(connection: socket.socket) -> None:
-    """Unread data, such as tickets of TLS 1.3, would reset it; Patroni then logs a traceback."""
+def _close_in_order(connection: ssl.SSLSocket) -> None:
+    """End TLS, and then the connection; Patroni logs a traceback for any other end."""
     with connection, suppress(OSError):
+        with suppress(ssl.SSLError):  # the server need not answer in kind
+            connection.unwrap()
+
+        # Unread data, such as tickets of TLS 1.3, would reset the connection.
         connection.shutdown(socket.SHUT_WR)
         while connection.recv(4096):
             pass
