@@ -4,6 +4,7 @@ They are derived from the command tree, the cockpit's registry, the routes and t
 """
 
 import inspect
+from annotationlib import Format, get_annotations
 from collections.abc import Iterable, Iterator
 from fnmatch import fnmatchcase
 from typing import Any
@@ -51,7 +52,8 @@ def _methods() -> set[str]:
         f"{kind.__name__}.{name}"
         for kind in (*filter(inspect.isclass, public), App, Task, Approval, Schedules)
         for name, method in inspect.getmembers(kind, inspect.isfunction)
-        if not name.startswith("_") and "list[" in method.__annotations__.get("return", "")
+        if not name.startswith("_")
+        and "list[" in get_annotations(method, format=Format.STRING).get("return", "")
     }
 
 

@@ -2,6 +2,7 @@
 
 import ast
 import re
+from annotationlib import Format, get_annotations
 from pathlib import Path
 
 import pytest
@@ -19,7 +20,9 @@ INTERFACES = (
     *(f"features/*/{role}" for role in ROLES),
 )
 FORBIDDEN = {"broker"} | {
-    name for name, kind in Control.__annotations__.items() if re.search("Store|Broker", kind)
+    name
+    for name, kind in get_annotations(Control, format=Format.STRING).items()
+    if re.search("Store|Broker", kind)
 }
 OTHER_BROKERS = ("settings.broker", "context.broker", "reading.broker")
 """Attributes of the same name that hold a URL or a flag."""

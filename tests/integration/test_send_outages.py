@@ -30,6 +30,7 @@ from tests.servers.postgres import PostgresServer
 from tests.servers.proxy import Proxy
 from tests.support.api import Api
 from tests.support.cluster import Cluster, until
+from tests.support.forks import fork_with_threads
 from tests.support.stores import apply, migrate
 
 RECIPE = """
@@ -233,7 +234,7 @@ def test_django_enqueues_without_the_database(shop: Shop, monkeypatch: pytest.Mo
 def test_a_forked_sender_needs_no_database(shop: Shop) -> None:
     shop.database.cut(refuse=True)
     shop.flow.tasks.first.send(1)
-    if (child := os.fork()) == 0:
+    if (child := fork_with_threads()) == 0:
         try:
             shop.flow.tasks.other.send(1)
         finally:

@@ -115,10 +115,15 @@ def _members(path: str, thing: Any) -> Iterator[str]:
         yield from (f"{path}({name})" for name in _parameters(thing))
     if inspect.isclass(thing):
         for name, value in inspect.getmembers(thing):
-            if not name.startswith("_") and not hasattr(BaseException, name):
+            if not name.startswith("_") and not _is_of_python(thing, name):
                 yield f"{path}.{name}"
                 if callable(value):
                     yield from (f"{path}.{name}({parameter})" for parameter in _parameters(value))
+
+
+def _is_of_python(cls: type, name: str) -> bool:
+    """Return whether a member is one of `Path` or of exceptions, which changes with Python."""
+    return hasattr(BaseException, name) or (issubclass(cls, Path) and hasattr(Path, name))
 
 
 def _parameters(function: Any) -> list[str]:

@@ -9,6 +9,7 @@ import pytest
 
 from flowctl.broker.rabbit.loop import Loop, wait_for
 from flowctl.errors import BrokerUnavailable
+from tests.support.forks import fork_with_threads
 from tests.support.inbox import TIMEOUT
 
 
@@ -62,7 +63,7 @@ def test_timeout_raises_unavailable() -> None:
 
 def test_a_forked_child_does_not_act_for_the_loop_of_its_parent(loop: Loop) -> None:
     loop.call_and_wait(lambda: 7, TIMEOUT)
-    if (child := os.fork()) == 0:
+    if (child := fork_with_threads()) == 0:
         acts: list[int] = []
         loop.call(lambda: acts.append(7))
         os._exit(len(acts))
@@ -81,7 +82,7 @@ def test_closing_twice_ends_the_thread_once() -> None:
 
 def _run_forked(act: Callable[[], None]) -> int:
     """Run `act` in a forked child, and return its exit code."""
-    if (child := os.fork()) == 0:
+    if (child := fork_with_threads()) == 0:
         code = 1
         try:
             act()
