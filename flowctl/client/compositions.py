@@ -8,6 +8,7 @@ from flowctl.client.values import arguments, payload
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.canvas import Composed
 from flowctl.model.networks.flow import Socket
+from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.steps import Step, describe, steps_of
 from flowctl.services.calls.calls import sendable
@@ -48,7 +49,9 @@ def canvas_of(
 
     def write(step: Step) -> bytes:
         socket = sockets[step.target]
-        given = arguments(step.value) if isinstance(step.value, dict) else payload(step.value)
+        given = (
+            arguments(dict(step.value)) if isinstance(step.value, DICTS) else payload(step.value)
+        )
         return sendable(control, socket.network, [given], socket.name)[0].body
 
     described = describe(composition.tree, lambda step: sockets[step.target].name, write)

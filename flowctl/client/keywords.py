@@ -12,6 +12,7 @@ from flowctl.client.values import payload
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import Payload
 from flowctl.model.networks.flow import Argument, Socket
+from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.services.control import Control
 lazy from flowctl.services.networks import parameters
@@ -101,7 +102,7 @@ def _is_in_value(
         return True
     is_typed = socket.task is not None and bool(socket.task.result)
     is_required = not parameter.has_default
-    return is_typed and is_required and isinstance(value, dict) and parameter.name in value
+    return is_typed and is_required and isinstance(value, DICTS) and parameter.name in value
 
 
 def _first(known: Sequence[Argument]) -> str:

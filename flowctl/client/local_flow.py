@@ -59,6 +59,7 @@ from flowctl.model.local_run import LocalRunRequest
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, ProcessorSpec, Socket, Track
 from flowctl.model.states import CallStatus
 from flowctl.portable.converters.scalar_types import Converter
+from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.app import App, Task
 from flowctl.portable.tasks.approvals import Approval as DeclaredApproval
@@ -230,9 +231,13 @@ class LocalFlow:
 
         With `named`, the value is a dictionary of all arguments of the function.
         """
-        if named and (argument or not isinstance(value, dict)):
+        if named and (argument or not isinstance(value, DICTS)):
             raise InvalidInput("`named` needs a dictionary of all arguments, and no `argument`")
-        given = arguments(value) if named and isinstance(value, dict) else payload(value, argument)
+        given = (
+            arguments(dict(value))
+            if named and isinstance(value, DICTS)
+            else payload(value, argument)
+        )
         return self._send(self._socket(socket), given, SendOptions(is_checked=True))
 
     def deliver(

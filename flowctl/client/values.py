@@ -16,6 +16,7 @@ from flowctl.errors import InvalidInput, Malformed
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import ObjectPayload, Payload, SendOptions
 from flowctl.model.calls.values import BYTES, JSON, Value
+from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.tasks.durations import to_delay, to_seconds
@@ -123,7 +124,7 @@ def _refuse_keys(value: object) -> None:
     waiting = [value]
     while waiting:
         part = waiting.pop()
-        if isinstance(part, dict):
+        if isinstance(part, DICTS):
             bad_key = next((key for key in part if not isinstance(key, str)), None)
             if bad_key is not None or None in part:
                 raise InvalidInput(f"JSON keys must be text, not {bad_key!r}", remedy=_REMEDY)

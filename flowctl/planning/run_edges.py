@@ -10,7 +10,6 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import pairwise
-from types import MappingProxyType
 from typing import NamedTuple
 
 from flowctl.model.addresses import has_socket
@@ -59,7 +58,7 @@ def count(
     queued: Iterable[QueuedStep] = (),
     known: Collection[Pair] = (),
     declared: Collection[str] = (),
-    patterns: Mapping[str, str] = MappingProxyType({}),
+    patterns: Mapping[str, str] = frozendict(),
 ) -> RunEdges:
     """Return the edges of a run.
 

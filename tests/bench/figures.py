@@ -10,7 +10,6 @@ import traceback
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from pathlib import Path
-from types import MappingProxyType
 from typing import NamedTuple
 
 from tabulate import tabulate
@@ -24,7 +23,7 @@ class Figures(NamedTuple):
 
     values: dict[str, float]
     failures: dict[str, str]
-    samples: Mapping[str, Sequence[float]] = MappingProxyType({})
+    samples: Mapping[str, Sequence[float]] = frozendict()
     """All values of the figures that were measured several times."""
 
     def get(self, name: str) -> float | None:

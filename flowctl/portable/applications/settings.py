@@ -21,6 +21,7 @@ from types import MappingProxyType
 from typing import Any
 
 from flowctl.portable.django_settings import django_settings
+from flowctl.portable.formats.dictionaries import DICTS
 
 _URL = re.compile(r"(?:file://|[\w+]*sqlite[\w+]*:///)(?!:memory:)([^?]+).*")
 _NAME_OF_PATH = re.compile(r"(?i:root|dir|directory|folder|filename)$|\.location$")
@@ -144,7 +145,7 @@ def _parts(value: Any, modules: Collection[str]) -> list[tuple[Any, Any]]:
         return [("name", value.name), ("value", value.value)]
     if issubclass(kind, dict):  # by the methods of `dict`: a subclass may load its items
         return list(dict.items(value))
-    if kind is MappingProxyType:
+    if kind in (*DICTS, MappingProxyType):
         return list(value.items())
     for sequence in (list, tuple):
         if issubclass(kind, sequence):

@@ -40,6 +40,7 @@ from flowctl.portable.converters.scalar_types import (
     expected,
     scalar,
 )
+from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.failure_values import FAILURE_MARK, Failure, is_marked
 from flowctl.portable.formats.numpy_scalars import is_numpy_number
 from flowctl.portable.formats.sender_warnings import warn_sender
@@ -51,7 +52,11 @@ _LISTS: dict[Any, type] = {
     **dict.fromkeys((abc.Set, abc.MutableSet), set),
 }
 """The class that the receiver gets for each annotation of a collection."""
-_MAPPINGS = (dict, abc.Mapping, abc.MutableMapping, collections.OrderedDict)
+_MAPPINGS: dict[Any, type] = {
+    **{cls: cls for cls in (*DICTS, collections.OrderedDict)},
+    **dict.fromkeys((abc.Mapping, abc.MutableMapping), dict),
+}
+"""The same for mappings."""
 UNIONS = (typing.Union, types.UnionType)
 _QUALIFIERS = frozenset({"Required", "NotRequired", "ReadOnly", "Final"})
 _EXACT = {bool: "bool", int: "int", float: "float", type(None): "None"}
@@ -121,7 +126,7 @@ class _Compiler:
         if origin in _LISTS:
             return _list(_LISTS[origin], *(parts or [ANY]))
         if origin in _MAPPINGS:
-            return _mapping(origin, *(parts or [ANY, ANY]))
+            return _mapping(_MAPPINGS[origin], *(parts or [ANY, ANY]))
         if origin in (Any, object) or getattr(origin, "_fields", ()) == ("result", "plugs"):
             # The result of a plain `Route` is converted by the other members of its union.
             return parts[0] if parts else ANY
@@ -196,7 +201,7 @@ def _plain(value: Any) -> Any:
     """Return a value without an annotation, which must be one that arrives as it is."""
     if type(value) in _UNCHANGED:
         return value
-    if isinstance(value, dict):
+    if isinstance(value, DICTS):
         return _OBJECT.dump(value)
     if isinstance(value, (list, tuple)):
         return _items(_plain, value)
@@ -282,11 +287,11 @@ def tuple_of(parts: list[Converter]) -> Converter:
     return Converter(name, lambda v: convert(dumps, v), lambda v: tuple(convert(loads, v)), schema)
 
 
-def _mapping(cls: Any, keys: Converter, values: Converter) -> Converter:
-    name = f"dict[{keys.name}, {values.name}]"
+def _mapping(arriving: type, keys: Converter, values: Converter) -> Converter:
+    kind = "dict" if issubclass(arriving, dict) else arriving.__name__
+    name = f"{kind}[{keys.name}, {values.name}]"
     dump_key = partial(_dump_key, keys)
     load_key = partial(_load_key, keys)
-    arriving = cls if cls is collections.OrderedDict else dict
 
     def dump(value: Any) -> Any:
         written = _members(name, value, dump_key, values.dump)

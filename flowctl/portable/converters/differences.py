@@ -16,12 +16,13 @@ from importlib import import_module
 from typing import Any, NamedTuple, TypeVar
 
 from flowctl.portable.converters.table_rows import is_table
+from flowctl.portable.formats.dictionaries import DICTS
 
 SEQUENCES = (list, tuple, collections.deque)
 _ROUNDINGS = 64
 """Float arrays are equal within so many rounding errors of their largest value."""
 _SETS = (set, frozenset)
-_COLLECTIONS = (dict, *_SETS, *SEQUENCES)
+_COLLECTIONS = (*DICTS, *_SETS, *SEQUENCES)
 _T = TypeVar("_T")
 
 
@@ -110,7 +111,7 @@ def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> I
 
 def _paired(sent: Any, arrived: Any) -> tuple[Any, Any]:
     """Return dictionaries with equal keys, or equal sets, so that their parts have equal paths."""
-    if isinstance(sent, dict) and isinstance(arrived, dict) and sent.keys() == arrived.keys():
+    if isinstance(sent, DICTS) and isinstance(arrived, DICTS) and sent.keys() == arrived.keys():
         return sent, {key: arrived[key] for key in sent}
     if isinstance(sent, _SETS) and isinstance(arrived, _SETS) and sent == arrived:
         members = {item: item for item in arrived}
@@ -121,7 +122,7 @@ def _paired(sent: Any, arrived: Any) -> tuple[Any, Any]:
 def _may_ignore_fields(value: Any) -> bool:
     """Return whether a value contains an object whose `==` need not compare all its fields."""
     if isinstance(value, _COLLECTIONS):
-        items = value.values() if isinstance(value, dict) else value
+        items = value.values() if isinstance(value, DICTS) else value
     elif _has_own_equality(type(value)):
         return True
     else:
@@ -280,8 +281,8 @@ def _are_opaque(sent: Any, arrived: Any) -> bool:
 
 def _parts(value: Any) -> dict[str, Any] | None:
     """Return the items or fields of a value by their step in a path; None if it has no parts."""
-    if isinstance(value, (dict, *SEQUENCES)):
-        items = value.items() if isinstance(value, dict) else enumerate(value)
+    if isinstance(value, (*DICTS, *SEQUENCES)):
+        items = value.items() if isinstance(value, DICTS) else enumerate(value)
         return {f"[{key!r}]": item for key, item in items}
     names = field_names(type(value))
     if not names:

@@ -18,6 +18,7 @@ from flowctl.portable.converters.differences import (
     is_equal,
     model_fields,
 )
+from flowctl.portable.formats.dictionaries import DICTS
 
 _SETS = (set, frozenset)
 _PLAIN = frozenset({str, int, float, bool, type(None)})
@@ -54,7 +55,7 @@ def equal_changes(sent: Any, arrived: Any) -> Iterator[Difference]:
         # The sent time has a zone or `fold` to lose, and the arrived one has none left.
         if lost_of_time(sent) and is_equal(sent, arrived) and not lost_of_time(arrived):
             yield Difference("", sent, arrived, None)
-    elif isinstance(sent, (dict, *_SETS, *SEQUENCES)):
+    elif isinstance(sent, (*DICTS, *_SETS, *SEQUENCES)):
         yield from _in_items(sent, arrived)
     elif isinstance(sent, type(arrived)):  # a subclass may arrive as the declared class
         yield from _in_fields(sent, arrived)
@@ -84,7 +85,7 @@ def _item_pairs(sent: Any, arrived: Any) -> list[tuple[Any, Any]]:
     pairs: Any = ()
     if isinstance(sent, SEQUENCES) and isinstance(arrived, SEQUENCES):
         pairs = () if _PLAIN.issuperset(map(type, sent)) else zip(sent, arrived, strict=False)
-    elif isinstance(sent, dict) and isinstance(arrived, dict):
+    elif isinstance(sent, DICTS) and isinstance(arrived, DICTS):
         pairs = [
             *zip(sent, arrived, strict=False),
             *zip(sent.values(), arrived.values(), strict=False),

@@ -35,6 +35,7 @@ from flowctl.portable.converters.differences import (
 from flowctl.portable.converters.equal_changes import equal_changes, lost_of_time
 from flowctl.portable.converters.record_types import check_subclass, warn_of_unsent
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
+from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.file_copies import FileCopy
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.formats.unset_marks import UNSET, unmarked
@@ -186,7 +187,7 @@ def _check(difference: Difference, *, is_stable: bool) -> None:
         raise Mismatch(
             f"{change}; validators run again, and must leave their result as it is", path
         )
-    if isinstance(sent, dict) and isinstance(arrived, dict):
+    if isinstance(sent, DICTS) and isinstance(arrived, DICTS):
         raise Mismatch(f"{change}; annotate the type of the keys", path)
     if isinstance(arrived, _JSON_TYPES) and not _is_declared(difference):
         raise Mismatch(f"{change}; annotate the field with its type", path)

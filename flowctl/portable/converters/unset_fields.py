@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from flowctl.portable.converters.differences import SEQUENCES, field_names, fields_set, model_fields
+from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.unset_marks import UNSET
 
 
@@ -79,7 +80,7 @@ def _pairs(value: Any, written: Any) -> list[tuple[Any, Any]]:
     if type(written) is list:
         is_alike = isinstance(value, SEQUENCES) and len(value) == len(written)
         return list(zip(value, written, strict=False)) if is_alike else []
-    if isinstance(value, dict):
+    if isinstance(value, DICTS):
         if value.keys() == written.keys():
             return [(item, written[key]) for key, item in value.items()]
         return (

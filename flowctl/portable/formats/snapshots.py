@@ -14,6 +14,7 @@ import weakref
 from contextlib import suppress
 from typing import IO, Any
 
+from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.file_copies import FileCopy, LaterFileCopy, fingerprint
 from flowctl.portable.formats.value_formats import FORMATS, open_source, type_name
 
@@ -71,7 +72,7 @@ def snapshot(value: Any) -> Any:
     """
     if type(value) in _SCALARS:
         return value
-    if isinstance(value, dict):
+    if isinstance(value, DICTS):
         return {key: snapshot(item) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
         return [snapshot(item) for item in value]

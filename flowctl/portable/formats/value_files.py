@@ -15,10 +15,11 @@ import re
 import shutil
 import tempfile
 from array import array
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import IO, Any
 
+from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.file_copies import CALL_FOLDER_SUFFIX
 from flowctl.portable.formats.numpy_scalars import is_numpy_number
 from flowctl.portable.formats.references import (
@@ -90,7 +91,7 @@ class ValueWriter:
 
     def separate_members(self, value: Any, body: bytes, depth: int = 0) -> dict[Any, bytes]:
         """Return the JSON of the members of a large value to store; none if it is stored whole."""
-        if not isinstance(value, dict) or len(value) > _MOST_MEMBERS or depth >= 3:
+        if not isinstance(value, DICTS) or len(value) > _MOST_MEMBERS or depth >= 3:
             return {}
 
         large = {key: text for key, text in self._members(value).items() if len(text) > SMALL}
@@ -100,7 +101,7 @@ class ValueWriter:
         is_enough = len(large) <= _MOST_STORED_MEMBERS and rest <= LARGE // 4 >> 4 * depth
         return large if is_enough else {}
 
-    def _members(self, value: dict[Any, Any]) -> dict[Any, bytes]:
+    def _members(self, value: Mapping[Any, Any]) -> dict[Any, bytes]:
         """Return the JSON of each member; none if one has NaN, as a result of Celery may."""
         try:
             return {key: self._encode(item).encode() for key, item in value.items()}

@@ -13,7 +13,7 @@ from functools import partial
 from importlib import import_module
 from os import PathLike
 from pathlib import Path
-from types import MappingProxyType, ModuleType
+from types import ModuleType
 from typing import Any
 
 from msgspec.structs import replace
@@ -78,7 +78,7 @@ def source_argument(location: str, *, celery: str | Sequence[str] = "", django: 
 def read(
     locations: RecipeLocation | Sequence[RecipeLocation],
     *,
-    variables: Mapping[str, str] = MappingProxyType({}),
+    variables: Mapping[str, str] = frozendict(),
     stdin: bytes = b"",
     is_private: bool = False,
     control: Control | None = None,

@@ -7,7 +7,6 @@ through `applying.py`, which adds warnings and waiting.
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
-from types import MappingProxyType
 
 import msgspec
 
@@ -158,7 +157,7 @@ def plan(
     control: Control,
     recipe: Recipe,
     since: Present | None = None,
-    names: Mapping[str, str] = MappingProxyType({}),
+    names: Mapping[str, str] = frozendict(),
     *,
     origin: Origin = Origin.EDIT,
     warns: bool = True,

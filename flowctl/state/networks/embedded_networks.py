@@ -11,7 +11,6 @@ declared network has no copies, as in its recipe.
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cache
-from types import MappingProxyType
 
 from msgspec.structs import replace
 
@@ -228,7 +227,7 @@ def _visible(database: Database, users: Sequence[str]) -> list[str]:
 
 
 def follow_renaming(
-    database: Database, old: Address, new: Address, plugs: Mapping[str, str] = MappingProxyType({})
+    database: Database, old: Address, new: Address, plugs: Mapping[str, str] = frozendict()
 ) -> None:
     """Replace the start of addresses in the declared plugs of processors that are networks.
 

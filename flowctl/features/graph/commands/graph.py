@@ -8,7 +8,6 @@ from contextlib import contextmanager
 from dataclasses import replace
 from datetime import datetime
 from enum import StrEnum
-from types import MappingProxyType
 from typing import Annotated, Any
 
 import typer
@@ -224,7 +223,7 @@ def _draw(
     flags: Flags,
     topology: Topology,
     overlay: Overlay | None,
-    more: Mapping[str, Any] = MappingProxyType({}),
+    more: Mapping[str, Any] = frozendict(),
 ) -> None:
     """Write a network in one of the formats; `more` are further keys of its JSON."""
     shape = view.shape(topology)

@@ -9,7 +9,6 @@ stands for a network shows the name of that network.
 
 from collections.abc import Iterable, Mapping, Set
 from enum import StrEnum
-from types import MappingProxyType
 
 from msgspec import Struct, structs
 
@@ -109,7 +108,7 @@ def build(
     grain: VertexKind = VertexKind.PROCESSOR,
     *,
     rows: bool = False,
-    calls: Mapping[str, Iterable[str]] = MappingProxyType({}),
+    calls: Mapping[str, Iterable[str]] = frozendict(),
 ) -> Graph:
     """Return the graph of a network; with `rows` the cards of processors list their sockets.
 

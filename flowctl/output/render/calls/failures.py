@@ -6,7 +6,6 @@ that hold far more often for the failed ones (`model/calls/causes.py`).
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
-from types import MappingProxyType
 from typing import Any
 
 from flowctl.base.text.formatting import NOTHING, age, one_line, printable
@@ -30,8 +29,8 @@ def failures(
     groups: Iterable[FailureGroup],
     now: datetime,
     explained: Callable[[FailureGroup], Explanation | None] = lambda _group: None,
-    tags: Mapping[str, Sequence[Tag]] = MappingProxyType({}),
-    replays: Mapping[str, Sequence[str]] = MappingProxyType({}),
+    tags: Mapping[str, Sequence[Tag]] = frozendict(),
+    replays: Mapping[str, Sequence[str]] = frozendict(),
 ) -> Table:
     """Return the table of failures, with the first cause of those that are explained.
 

@@ -7,7 +7,6 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from types import MappingProxyType
 
 from flowctl.base.text.formatting import duration, one_line, plural, printable
 from flowctl.base.text.short_numbers import amount
@@ -213,9 +212,9 @@ def hops(
     calls: Sequence[Call],
     *,
     sockets: bool,
-    waits: Mapping[SocketName, Sequence[OpenCalls]] = MappingProxyType({}),
+    waits: Mapping[SocketName, Sequence[OpenCalls]] = frozendict(),
     gathers: Collection[str] = (),
-    groups: Mapping[str, AlikeCalls] = MappingProxyType({}),
+    groups: Mapping[str, AlikeCalls] = frozendict(),
 ) -> list[Hop]:
     """Return the hops of a run in the order of time: of processors, or of sockets.
 
