@@ -1,4 +1,4 @@
-"""Keys with an older name: recipes, options, columns and JSON documents accept or carry both."""
+"""Keys with an older name: stored data has it, and recipes, options and columns accept it."""
 
 from collections.abc import Collection, Mapping
 from typing import Any
@@ -34,7 +34,7 @@ def spellings(known: Collection[str]) -> list[str]:
 
 
 def current_of(kind: str, field: str) -> str:
-    """Return the current name of a key that stored data and JSON have under the older one.
+    """Return the current name of a key that stored data has under the older one.
 
     >>> current_of("processor", "cpus"), current_of("agent", "cpus"), current_of("agent", "labels")
     ('concurrency', 'slots', 'labels')
@@ -44,20 +44,8 @@ def current_of(kind: str, field: str) -> str:
     return _CURRENT.get(field, field)
 
 
-def with_current(kind: str, document: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a document of an object with the current name of each key beside the older one.
-
-    >>> with_current("agent", {"name": "h1", "cpus": 8})
-    {'name': 'h1', 'cpus': 8, 'slots': 8}
-    """
-    extended: dict[str, Any] = {}
-    for key, value in document.items():
-        extended[key] = extended[current_of(kind, key)] = value
-    return extended
-
-
 def by_stored_name(struct: Any) -> dict[str, Any]:
-    """Return the fields of a struct under the names that they have in JSON and in stored data."""
+    """Return the fields of a struct under the names that they have in stored data."""
     names = zip(struct.__struct_encode_fields__, struct.__struct_fields__, strict=True)
     return {stored: getattr(struct, name) for stored, name in names}
 

@@ -160,7 +160,7 @@ def test_status_and_wait_and_scale(live: Command) -> None:
     assert "scaled to concurrency 2" in answer.err
     status = live.ok("status", "-o", "json").json
     assert status["healthy"] is True
-    assert status["processors"][0]["running_cpus"] == 2
+    assert status["processors"][0]["running_concurrency"] == 2
     live.ok("scale", "words=1", "--wait", "--timeout", "120s")
 
 
@@ -219,7 +219,7 @@ def test_up_brings_back_a_daemon_that_was_killed(live: Command) -> None:
 def test_agents_can_be_drained_and_resumed(live: Command) -> None:
     name = live.ok("ls", "agents", "-o", "name").out.strip()
     live.ok("agent", "drain", name)
-    assert live.ok("show", "agent", name, "-o", "json").json["requested_status"] == "paused"
+    assert live.ok("show", "agent", name, "-o", "json").json["desired"] == "paused"
     live.ok("agent", "resume", name)
     live.ok("wait", "agent", name, "--timeout", "120s")
     refused = live("agent", "rm", name, "-y")

@@ -68,7 +68,7 @@ def test_a_stale_plan_is_refused(fresh: Command, tmp_path: Path) -> None:
     stale = fresh("apply", "--plan", str(saved))
     assert stale.code == 5
     assert "changed since the plan" in stale.err
-    assert fresh.ok("show", "proc", "store", "-o", "json").json["spec"]["cpus"] == 2
+    assert fresh.ok("show", "proc", "store", "-o", "json").json["spec"]["concurrency"] == 2
 
 
 @pytest.mark.slow
@@ -272,7 +272,7 @@ def test_add_and_delete_single_objects(fresh: Command) -> None:
     assert fresh.ok("ls", "sc", "-o", "name").out == ""
     fresh.ok("update", "proc", "case", "--cpus", "4", "--env", "A=1")
     spec = fresh.ok("show", "proc", "case", "-o", "json").json["spec"]
-    assert (spec["cpus"], spec["env"], spec["source"]["code"]) == (4, {"A": "1"}, code)
+    assert (spec["concurrency"], spec["env"], spec["source"]["code"]) == (4, {"A": "1"}, code)
     fresh.ok("delete", "plug", "case.up-case.again", "-y")
     fresh.ok("delete", "so/case.again", "-y")
     fresh.ok("delete", "proc", "case", "-y")
@@ -299,7 +299,7 @@ def test_one_failing_object_does_not_stop_the_others(fresh: Command) -> None:
     assert answer.code == 3
     assert 'error: processor "nobody" not found' in answer.err
     items = fresh.ok("ls", "proc", "-o", "json").json["items"]
-    assert [item["requested_status"] for item in items] == ["paused", "paused"]
+    assert [item["desired"] for item in items] == ["paused", "paused"]
     assert fresh("pause", "nobody", "noone").code == 4
 
 
@@ -339,7 +339,7 @@ def test_database_commands(fresh: Command) -> None:
     fresh.ok("apply", "-", stdin=RECIPE)
     dump = fresh.ok("db", "json").json
     assert dump["kind"] == "database"
-    assert dump["tables"]["cancel"] == []  # programs may read this key
+    assert len(dump["tables"]["network"]) == 1
     assert fresh("db", "drop").code == 2
     fresh.ok("db", "drop", "-y")
     assert fresh.ok("ls", "net", "-o", "name").out == ""

@@ -30,7 +30,7 @@ def test_view_is_exported_in_every_format(home: Home, tmp_path: Path) -> None:
         with (tmp_path / "shown.csv").open(newline="", encoding="utf-8-sig") as stream:
             rows = list(csv.DictReader(stream))
         assert [row["name"] for row in rows] == ["parse", "store"]
-        assert rows[0]["cpus"] == "2"
+        assert rows[0]["concurrency"] == "2"
         found = json.loads((tmp_path / "shown.json").read_text())
         assert [item["name"] for item in found["items"]] == ["parse", "store"]
         text = (tmp_path / "shown.txt").read_text()

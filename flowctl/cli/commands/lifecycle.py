@@ -27,7 +27,7 @@ from flowctl.model.addresses import has_socket
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.output.render.basics.kinds import address, is_kind, kind_of
-from flowctl.output.render.basics.table import builtin
+from flowctl.output.render.basics.table import builtin, to_document
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.control import Control
 from flowctl.services.object_names import split
@@ -278,7 +278,7 @@ def _act(
             now = health.check_progress(control, processor.network, processor.name).sentence
             sentence = f"processor {done(processor, now)}"
             (shown,) = locks.with_locks(control, [processor])
-            show_done(session.flags, "processor", processor.name, sentence, builtin(shown))
+            show_done(session.flags, "processor", processor.name, sentence, to_document(shown))
 
             if awaited := running_calls.describe_awaited(
                 control, verb, "processor", _bare(name), force=force

@@ -190,7 +190,7 @@ def _ready(control: Control, kind: str, name: str) -> waiting.ConditionState:
 
     # An agent that is lost or stopped may be about to start, which is what one waits for.
     is_failed = status in ("error", "failed", "lost") and kind != "agent"
-    if is_failed or status == "paused" or document.get("requested_status", "running") != "running":
+    if is_failed or status == "paused" or document.get("desired", "running") != "running":
         reason = f": {health.first_line(why)}" if (why := str(document.get("reason", ""))) else ""
         remedy = f"flowctl show {kind} {name}"
         # Waiting will not help: if this state lasts `GRACE` seconds, the wait ends with its reason.

@@ -84,8 +84,7 @@ def check(control: Control) -> str:
 
 def dump(control: Control) -> dict[str, Any]:
     """Return all tables as one document."""
-    # Nothing writes to `cancel`, but scripts may read its key.
-    return {**control.store.dump(), "cancel": []}
+    return control.store.dump()
 
 
 def write_dump(control: Control, write: Callable[[bytes], object]) -> int:

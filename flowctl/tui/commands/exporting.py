@@ -11,7 +11,7 @@ from rich.segment import Segment, Segments
 from textual.screen import Screen
 
 from flowctl.errors import InvalidInput
-from flowctl.model.synonyms import OLDER
+from flowctl.output.render.basics.columns import column_keys
 from flowctl.output.render.basics.table import VERSION, builtin
 from flowctl.portable.formats import tables
 from flowctl.tui.core.listview import ListView
@@ -47,10 +47,7 @@ def _grid_of(view: View) -> Grid:
 
 def _as_csv(grid: Grid) -> str:
     """Return the visible rows with the values of `-o json`."""
-    columns = [column.key for column in grid.board.columns if column.key]
-    # A renamed column is written under its former key, too.
-    keys = [key for name in columns for key in (OLDER.get(name, name), name)]
-    keys = list(dict.fromkeys(keys))
+    keys = column_keys(grid.board)
     documents = (builtin(row.document) for row in grid.rows)
     return tables.header(keys) + tables.rows(documents, keys)
 

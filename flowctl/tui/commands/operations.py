@@ -171,7 +171,7 @@ def _restored_message(_control: Control, target: Target, planned: Plan) -> str:
 
 
 def _has_requested_status(*statuses: str) -> Callable[[Target], bool]:
-    return lambda target: str(target.document.get("requested_status", "")) in statuses
+    return lambda target: str(target.document.get("desired", "")) in statuses
 
 
 def _is_paused(target: Target) -> bool:

@@ -78,7 +78,7 @@ def _not_applicable(action: Action, target: Target, words: Words) -> str:
         return f"{verb} does not apply to {with_article(words.of(target.kind))}"
     if target.is_caught:
         return f"cannot {verb} {target.address}: its composition has caught the failure"
-    state = target.document.get("requested_status") or target.document.get("status")
+    state = target.document.get("desired") or target.document.get("status")
     reason = f"it is {state}" if state else "this view does not have its status"
     return f"cannot {verb} {target.address}: {reason}"
 

@@ -104,7 +104,7 @@ def scaled_by(target: Target) -> Target:
 
 def concurrency_of(target: Target) -> int | None:
     """Return the desired concurrency from the data of a processor."""
-    # `cpus` is the key of the concurrency in documents, at their top or within `spec`.
-    value: Any = target.document.get("cpus", target.document.get("spec"))
-    concurrency = value.get("cpus") if isinstance(value, dict) else value
+    # Rows have it at their top, and details within `spec`.
+    value: Any = target.document.get("concurrency", target.document.get("spec"))
+    concurrency = value.get("concurrency") if isinstance(value, dict) else value
     return concurrency if isinstance(concurrency, int) else None

@@ -20,7 +20,7 @@ def flowctl(tmp_path: Path) -> Command:
 
 def requested_statuses(flowctl: Command, network: str) -> dict[str, str]:
     listed = flowctl.ok("ls", "processors", "-n", network, "-o", "json").json["items"]
-    return {item["name"]: item["requested_status"] for item in listed}
+    return {item["name"]: item["desired"] for item in listed}
 
 
 @pytest.mark.slow

@@ -44,7 +44,7 @@ def test_unknown_column_or_filter_is_reported(flowctl: Command) -> None:
 def test_jq_accepts_any_output_and_prints_raw_strings(flowctl: Command) -> None:
     names = flowctl.ok("ls", "processors", "--jq", '.items[] | select(.name != "mail") | .name')
     assert sorted(names.out.split()) == ["parse", "store"]
-    lines = flowctl.ok("ls", "processors", "-o", "jsonl", "--jq", ".cpus + 1")
+    lines = flowctl.ok("ls", "processors", "-o", "jsonl", "--jq", ".concurrency + 1")
     assert lines.out.split() == ["3", "3", "3"]
     wrong = flowctl("ls", "processors", "--jq", ".items[")
     assert wrong.code == 2

@@ -1,4 +1,4 @@
-"""Listings and documents answer to `concurrency`, `slots` and `desired`, and to their older names."""
+"""Documents have `concurrency`, `slots` and `desired`; listings also answer to their older names."""
 
 import json
 
@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.output_filters import shape_table
+from flowctl.model.synonyms import OLDER
 from flowctl.output.render.basics.table import to_document
 from flowctl.output.render.cluster import fleet
 from flowctl.output.render.networks import changes, flow_tables
@@ -27,17 +28,23 @@ def test_headers_use_concurrency_slots_and_desired() -> None:
     assert not {"CPUS", "WANTED"} & {title for both in titles for title in both}
 
 
-@pytest.mark.parametrize(
-    ("table", "name"),
-    [(AGENTS, "slots"), (AGENTS, "cpus"), (PROCESSORS, "concurrency"), (PROCESSORS, "cpus")],
-)
-def test_columns_sort_and_filter_take_both_names(table, name) -> None:
+@pytest.mark.parametrize("is_older", [False, True])
+@pytest.mark.parametrize(("table", "key"), [(AGENTS, "slots"), (PROCESSORS, "concurrency")])
+def test_columns_sort_and_filter_take_both_names(table, key, is_older) -> None:
+    name = "cpus" if is_older else key
+    values = sorted((item[key] for item in table.items), reverse=True)
+
     found = shape_table(table, replace(Flags(), columns=f"name,{name}", sort=f"-{name}"))
-    values = [item[name] for item in table.items]
-    assert [item[name] for item in found.items] == sorted(values, reverse=True)
-    assert [row[1] for row in found.rows] == [str(item[name]) for item in found.items]
+    assert [item[name] for item in found.items] == values
+    assert [row[1] for row in found.rows] == [str(value) for value in values]
+
     (kept,) = shape_table(table, replace(Flags(), filter=f"{name}>4")).items
-    assert kept[name] == max(values)
+    assert kept[key] == max(values)
+
+
+@pytest.mark.parametrize("table", [AGENTS, PROCESSORS])
+def test_a_row_has_one_key_for_each_column(table) -> None:
+    assert list(table.items[0]) == [column.key for column in table.columns]
 
 
 @pytest.mark.parametrize("name", ["desired", "requested_status"])
@@ -46,14 +53,15 @@ def test_the_desired_state_has_two_names(name: str) -> None:
     assert not shape_table(PROCESSORS, replace(Flags(), filter=f"{name}=stopped")).items
 
 
-def test_documents_have_both_names_and_hosts_keep_the_number_of_their_cores() -> None:
+def test_documents_have_the_current_keys_and_hosts_keep_the_number_of_their_cores() -> None:
     agent = to_document(fleets.agent("h1", slots=4))
-    assert (agent["cpus"], agent["slots"]) == (4, 4)
-    assert "slots" not in agent["resources"]
-    assert "concurrency" not in agent["resources"]
+    assert (agent["slots"], agent["desired"]) == (4, "running")
+    assert agent["resources"].keys() & {"cpus", "slots", "concurrency"} == {"cpus"}
+
     processor = to_document([fleets.processor("a", concurrency=2)])[0]
-    assert (processor["spec"]["cpus"], processor["spec"]["concurrency"]) == (2, 2)
-    assert processor["running_concurrency"] == processor["running_cpus"]
+    assert processor["spec"]["concurrency"] == 2
+    assert processor.keys() >= {"desired", "deployed_concurrency", "running_concurrency"}
+    assert {*agent, *processor, *processor["spec"]}.isdisjoint(OLDER.values())
 
 
 def test_a_plan_names_fields_as_recipes_do() -> None:
@@ -65,4 +73,5 @@ def test_a_plan_names_fields_as_recipes_do() -> None:
     assert "+concurrency: 3" in changes.diff_text(found)
     assert "cpus" not in shown + changes.diff_text(found)
     (agent, _) = json.loads(json.dumps(changes.plan_document(found, {}, 1)))["changes"]
-    assert (agent["after"]["cpus"], agent["after"]["slots"]) == (3, 3)
+    assert (agent["fields"], agent["after"]["slots"]) == (["slots"], 3)
+    assert "cpus" not in agent["after"]

@@ -66,10 +66,10 @@ class GraphSnapshot:
             processor.name,
             processor.network,
             {
-                "cpus": processor.spec.concurrency,
-                "running_cpus": processor.running_concurrency,
+                "concurrency": processor.spec.concurrency,
+                "running_concurrency": processor.running_concurrency,
                 "status": str(processor.status),
-                "requested_status": str(processor.requested_status),
+                "desired": str(processor.requested_status),
                 **_failures(numbers),
             },
         )
@@ -78,7 +78,7 @@ class GraphSnapshot:
         """Return a socket of this network with its numbers, and its processor's concurrency."""
         numbers = self.reading.overlay.sockets.get(name)
         owner = self.processor(processor_of(SocketName(name)))
-        scale = {"cpus": owner.document["cpus"]} if owner else {}
+        scale = {"concurrency": owner.document["concurrency"]} if owner else {}
         named = [socket for socket in self.topology.sockets if socket.name == name]
         document = {
             "paused": any(socket.paused for socket in named),

@@ -184,8 +184,8 @@ def _agent(agent: Agent, below: tuple[TreeItem, ...] = ()) -> TreeItem:
         note=agent.sentence,
         document={
             "status": str(agent.status),
-            "requested_status": str(agent.requested_status),
-            "cpus": agent.slots,
+            "desired": str(agent.requested_status),
+            "concurrency": agent.slots,
             "busy": agent.resources.cpu_percent,
             "memory": agent.resources.memory_total - agent.resources.memory_available,
         },
@@ -235,7 +235,7 @@ class _NetworkTree:
         """Return the network."""
         below = tuple(self.processor(processor) for processor in self.topology.processors)
         desired, running = (
-            sum(int(child.document[key]) for child in below) for key in ("cpus", "running_cpus")
+            sum(int(child.document[key]) for child in below) for key in ("concurrency", "running_concurrency")
         )
 
         held = [plug.depth for plug in self.reading.overlay.plugs.values()]
@@ -250,8 +250,8 @@ class _NetworkTree:
             note=lock.sentence if lock else "",
             document={
                 "status": _worst_status([str(child.document["status"]) for child in below]),
-                "cpus": desired,
-                "running_cpus": running,
+                "concurrency": desired,
+                "running_concurrency": running,
                 "depth": depth,
             },
             children=below,
@@ -264,9 +264,9 @@ class _NetworkTree:
         numbers = self.reading.overlay.processors[processor.name]
         document = {
             "status": str(processor.status),
-            "requested_status": str(processor.requested_status),
-            "cpus": processor.spec.concurrency,
-            "running_cpus": processor.running_concurrency,
+            "desired": str(processor.requested_status),
+            "concurrency": processor.spec.concurrency,
+            "running_concurrency": processor.running_concurrency,
             "error": processor.error,
             "failures": numbers.failures,
             "limiting": numbers.limiting,
@@ -349,7 +349,7 @@ class _NetworkTree:
             note=worker.reason,
             document={
                 "status": str(worker.status),
-                "cpus": ready,
+                "concurrency": ready,
                 "busy": share,
                 "memory": worker.memory,
                 "pid": worker.pid,

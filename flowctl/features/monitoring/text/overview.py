@@ -132,14 +132,14 @@ def _document(overview: Overview, finding: Finding) -> dict[str, object]:
     if finding.kind == "agent":
         for agent in overview.agents:
             if agent.name == finding.name:
-                return {"requested_status": str(agent.requested_status)}
+                return {"desired": str(agent.requested_status)}
 
     if finding.kind == "processor":
         for processor in overview.processors:
             if (processor.network, processor.name) == (finding.network, finding.name):
                 return {
-                    "cpus": processor.spec.concurrency,
-                    "requested_status": str(processor.requested_status),
+                    "concurrency": processor.spec.concurrency,
+                    "desired": str(processor.requested_status),
                 }
 
     if finding.kind == "call":
@@ -245,7 +245,7 @@ def hosts(agents: Sequence[Agent], cpu: Mapping[str, Values], width: int) -> lis
         _host(agent, cpu.get(agent.name, ()), cells if cells > 3 else 0) for agent in agents[:MOST]
     ]
     return [
-        Item(text, "agent", agent.name, document={"requested_status": str(agent.requested_status)})
+        Item(text, "agent", agent.name, document={"desired": str(agent.requested_status)})
         for text, agent in zip(_aligned(rows, width, (5, 4)), agents, strict=False)
     ] + _others(len(agents), "hosts") or [
         Item(line(("no hosts; start one with ", Tone.DIM), ("flowctl up -d", Tone.KEY)))

@@ -12,7 +12,6 @@ from flowctl.base.text.formatting import NOTHING, count, one_line, printable, si
 from flowctl.model.addresses import address_of
 from flowctl.model.networks.words import OF_RECIPES, Words
 from flowctl.model.summaries import TreeItem
-from flowctl.model.synonyms import with_current
 from flowctl.output.render.basics.filters import EVERYTHING, Filter
 from flowctl.output.render.basics.listing import Board, Row, SortOrder, arrange
 from flowctl.output.render.basics.rails import walk
@@ -109,8 +108,7 @@ def table(nodes: Iterable[TreeItem], levels: int = 0, words: Words = OF_RECIPES)
 def _document_of(node: TreeItem, level: int) -> Document:
     identity = {"kind": node.kind, "name": node.name, "network": node.network, "level": level}
     note = {"note": node.note} if node.note else {}
-    known = with_current("processor", node.document)
-    return {**identity, **{key: builtin(value) for key, value in known.items()}, **note}
+    return {**identity, **builtin(node.document), **note}
 
 
 def _address_of_item(node: TreeItem) -> str:
@@ -170,9 +168,8 @@ def _leaves_of(nodes: Iterable[TreeItem], path: str, level: int, words: Words) -
     leaves = []
     for node in nodes:
         key = f"{path}{node.kind} {node.name}/"
-        known = with_current("processor", node.document)
         cells = _cells_of(node, words)
-        document = {**known, "kind": node.kind, "name": node.name}
+        document = {**node.document, "kind": node.kind, "name": node.name}
         tones = _tones(document)
         text = "\n".join((*cells, node.name))
 

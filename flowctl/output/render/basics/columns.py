@@ -41,11 +41,14 @@ DEFAULT_LOOK = Look()
 def value_at(document: Mapping[str, Any], key: str) -> Any:
     """Return what a document has under a key or a path; None where there is nothing.
 
-    >>> value_at({"labels": {"zone": "a"}, "cpus": 2}, "labels.zone"), value_at({"cpus": 2}, "cpus")
+    >>> value_at({"labels": {"zone": "a"}}, "labels.zone"), value_at({"slots": 2}, "cpus")
     ('a', 2)
     """
     if key in document:
         return document[key]
+    if "." not in key:
+        return document.get(current(key, document))
+
     value: Any = document
     for part in key.split("."):
         value = value.get(part) if isinstance(value, Mapping) else None

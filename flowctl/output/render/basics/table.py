@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from flowctl.base.text.formatting import NOTHING, count, one_line, plain, plural
 from flowctl.model.cuts import MOST_COUNTED, Bounded, Cut
-from flowctl.model.synonyms import OLDER, by_stored_name, with_current
+from flowctl.model.synonyms import by_stored_name, current_of
 
 VERSION = 1
 """The version of the JSON documents."""
@@ -139,21 +139,13 @@ def build(
         map(field.text, objects) if field.text else map(field.show, column, repeat(now))
         for field, column in zip(fields, values, strict=True)
     ]
-
-    # A renamed key also appears under its older name, such as `cpus` for `concurrency`.
-    documents = {
-        key: column
-        for field, column in zip(fields, builtin(values), strict=True)
-        for key in (OLDER.get(field.key, field.key), field.key)
-    }
+    keys = [field.key for field in fields]
 
     return Table(
         kind=kind,
         columns=tuple(field.column for field in fields),
         rows=tuple(zip(*cells, strict=True)) if with_cells else ((),) * len(objects),
-        items=tuple(
-            dict(zip(documents, row, strict=True)) for row in zip(*documents.values(), strict=True)
-        ),
+        items=tuple(dict(zip(keys, row, strict=True)) for row in zip(*builtin(values), strict=True)),
         names=tuple(name(thing) for thing in objects),
         footer=footer,
         total=total,
@@ -221,23 +213,25 @@ def builtin(value: object) -> Any:
 
 
 def to_document(value: object) -> Any:
-    """Return model objects as JSON, with both the current and the older names of keys."""
-    return _add_synonyms(value, builtin(value))
+    """Return model objects as JSON, with the keys of listings where stored data has others."""
+    return _with_current_keys(value, builtin(value))
 
 
 _KINDS = {"Processor": "processor", "Deployment": "deployment", "Agent": "agent"}
 """The classes, also with the suffix `Spec`, that have renamed keys, with their kinds."""
 
 
-def _add_synonyms(value: object, converted: Any) -> Any:
+def _with_current_keys(value: object, converted: Any) -> Any:
     if isinstance(value, list | tuple):
-        return [_add_synonyms(*pair) for pair in zip(value, converted, strict=True)]
+        return [_with_current_keys(*pair) for pair in zip(value, converted, strict=True)]
     if not isinstance(value, msgspec.Struct):
         return converted
     fields = by_stored_name(value)
-    document = {key: _add_synonyms(fields[key], item) for key, item in converted.items()}
     kind = _KINDS.get(type(value).__name__.removesuffix("Spec"))
-    return with_current(kind, document) if kind else document
+    return {
+        current_of(kind, key) if kind else key: _with_current_keys(fields[key], item)
+        for key, item in converted.items()
+    }
 
 
 def listing(table: Table) -> Document:

@@ -65,7 +65,7 @@ def tone_of(key: str, value: object) -> Tone:
 
     >>> str(tone_of("status", "failed")), str(tone_of("error", "no module"))
     ('bad', 'bad')
-    >>> str(tone_of("cpus", 2))
+    >>> str(tone_of("slots", 2))
     'plain'
     """
     if key in _STATES:

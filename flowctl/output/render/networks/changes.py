@@ -207,7 +207,12 @@ def plan_document(
         "network": changes.network,
         "new": changes.new,
         "revision": revision,
-        "changes": to_document(changes.changes),
+        "changes": [_change_document(change) for change in changes.changes],
         "waiting": dict(waiting),
         "affected": to_document(affected),
     }
+
+
+def _change_document(change: Change) -> Document:
+    fields = [current_of(change.kind, field) for field in change.fields]
+    return {**to_document(change), "fields": fields}

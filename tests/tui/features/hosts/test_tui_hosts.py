@@ -76,7 +76,7 @@ def test_a_host_is_drained_and_resumed(busy: Home) -> None:
         await screen.until(
             lambda: (
                 (target := screen.main_screen.view.target())
-                and target.document["requested_status"] == "paused"
+                and target.document["desired"] == "paused"
             ),
             "it is seen",
         )

@@ -92,7 +92,7 @@ def test_fault_filter_keeps_ancestors() -> None:
 
 
 def test_sorting_is_among_siblings() -> None:
-    assert names(CollapsedRows(3), order=SortOrder("cpus", reverse=True)) == [
+    assert names(CollapsedRows(3), order=SortOrder("concurrency", reverse=True)) == [
         "shop",
         "store",
         "store.save",
