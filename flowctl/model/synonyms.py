@@ -1,6 +1,6 @@
 """Keys with an older name: stored data has it, and recipes, options and columns accept it."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from typing import Any
 
 OLDER = {

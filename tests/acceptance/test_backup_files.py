@@ -51,7 +51,7 @@ def test_backup_is_private_and_lists_its_contents(fresh: Command, backup: Path) 
 def test_a_backup_can_be_piped(fresh: Command, backup: Path, other: Command) -> None:
     # Text streams of tests cannot carry compressed data.
     plain = gzip.decompress(backup.read_bytes()).decode()
-    other.ok("restore", "-", stdin=plain)
+    other.ok("recover", "-", stdin=plain)
     assert (
         other.ok("ls", "processors", "-o", "name").out
         == fresh.ok("ls", "processors", "-o", "name").out
@@ -61,15 +61,15 @@ def test_a_backup_can_be_piped(fresh: Command, backup: Path, other: Command) -> 
 def test_content_is_deleted_only_on_request(fresh: Command, backup: Path) -> None:
     fresh.ok("send", "price.total", "9")
     fresh.ok("add", "processor", "later", "--command", "cat")
-    refused = fresh("restore", str(backup))
+    refused = fresh("recover", str(backup))
     assert refused.code
     assert "is not empty" in refused.err
-    unconfirmed = fresh("restore", str(backup), "--replace")
+    unconfirmed = fresh("recover", str(backup), "--replace")
     assert unconfirmed.code
     assert "Delete 1 network, 0 calls and" in unconfirmed.err
     assert len(fresh.ok("ls", "processors", "-o", "jsonl").out.splitlines()) == 2
     for _ in range(2):  # an interrupted restoration is repeated
-        fresh.ok("restore", str(backup), "--replace", "-y")
+        fresh.ok("recover", str(backup), "--replace", "-y")
     assert fresh.ok("ls", "processors", "-o", "jsonl").json["name"] == "price"
     # The scheduler sends the messages of the backup; those of the former queues are deleted.
     (delayed,) = fresh.ok("queue", "peek", "price.total", "-o", "json").json["items"]
@@ -82,7 +82,7 @@ def test_messages_of_another_cluster_are_not_mixed_in(
     other.ok("apply", "-", stdin=RECIPE)
     other.ok("send", "price.total", "1")
     other.ok("db", "drop", "-y")
-    refused = other("restore", str(backup))
+    refused = other("recover", str(backup))
     assert refused.code
     assert "the broker is not empty: 1 message in shop.price.total" in refused.err
 
@@ -94,7 +94,7 @@ def test_daemons_must_be_stopped(fresh: Command, backup: Path) -> None:
         assert refused.code
         assert "daemons are running: scheduler" in refused.err
     fresh.ok("down")
-    fresh.ok("restore", str(backup), "--replace", "-y")
+    fresh.ok("recover", str(backup), "--replace", "-y")
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_a_damaged_or_foreign_file_changes_nothing(
 ) -> None:
     backup.write_bytes(damage(backup.read_bytes()))
     for options in ((), ("--dry-run",)):
-        refused = other("restore", str(backup), *options)
+        refused = other("recover", str(backup), *options)
         assert refused.code
         assert message in refused.err
     assert other.ok("ls", "networks", "-o", "json").json["items"] == []
@@ -130,7 +130,7 @@ def test_a_store_of_the_release_is_restored_after_its_migration(
     fresh.ok("db", "migrate")
     file = tmp_path / "released.backup"
     fresh.ok("backup", str(file))
-    other.ok("restore", str(file))
+    other.ok("recover", str(file))
     for kind in ("calls", "processors", "changes"):
         listing = ("ls", kind, "-o", "json")
         assert other.ok(*listing).json["items"] == fresh.ok(*listing).json["items"]
@@ -139,13 +139,13 @@ def test_a_store_of_the_release_is_restored_after_its_migration(
 def test_a_dump_of_the_database_is_restored(fresh: Command, backup: Path, other: Command) -> None:
     dump = backup.with_suffix(".dump")
     fresh.ok("db", "dump", "--out", str(dump))
-    other.ok("restore", str(dump))
+    other.ok("recover", str(dump))
     assert other.ok("ls", "processors", "-o", "jsonl").json["name"] == "price"
     assert "dump without messages" in other.ok("recover", str(dump), "--dry-run").out
 
 
 def test_a_wrong_name_is_explained(fresh: Command) -> None:
-    for name, remedy in (("shop", "shop@NUMBER"), ("shop.backup", "a version such as shop@12")):
-        answer = fresh("restore", name)
+    for command, remedy in (("restore", "shop@NUMBER"), ("recover", "a version such as shop@12")):
+        answer = fresh(command, "shop")
         assert answer.code
         assert remedy in answer.err

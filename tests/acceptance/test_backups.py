@@ -130,7 +130,7 @@ class Journey:
 
     def restore(self, cluster: Cluster) -> None:
         """Restore the backup, start the cluster, and check that each call ends after one more run at most."""
-        cluster.flowctl("restore", str(self.file))
+        cluster.flowctl("recover", str(self.file))
         with cluster.control() as control:
             finished = outcomes(control)
             before = len(self.read_notes())

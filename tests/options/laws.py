@@ -265,7 +265,7 @@ def repeats_act(run: Trials, line: Line) -> Iterator[str]:
     """No value of a repeated option is dropped silently, and no selection of a change at all."""
     known = options_of(line.path)
     single = [name for name in line.names if name in known and not known[name].is_flag]
-    single = [name for name in single if not known[name].multiple and name != "--context"]
+    single = [name for name in single if not known[name].multiple]
     together = run(line.text(" ".join(f"{name} earlier" for name in single)))
     for name in single:
         if not (together.warns_of(name) or _objects(run(line.text(f"{name} earlier")), name)):

@@ -14,7 +14,7 @@ from flowctl.cli.frame.parameters import Interrupt, Timeout, Yes
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.cluster.fleet import Agent
-from flowctl.output.render.basics.table import builtin, to_document
+from flowctl.output.render.basics.table import to_document
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.control import Control
 lazy from flowctl.services import operations, waiting
@@ -130,7 +130,9 @@ def request_agents(ctx: typer.Context, names: list[str], verb: str, *, force: bo
             agent: Agent = (
                 running_calls.run_and_interrupt(control, "agent", name, run) if force else run()
             )
-            show_done(session.flags, "agent", name, fleet.describe_effect(agent), to_document(agent))
+            show_done(
+                session.flags, "agent", name, fleet.describe_effect(agent), to_document(agent)
+            )
             if awaited := running_calls.describe_awaited(control, verb, "agent", name, force=force):
                 print_message(session.flags, awaited)
             if agent.moves_work and (files := drains.describe_left_files(control, agent)):

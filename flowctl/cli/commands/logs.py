@@ -82,16 +82,13 @@ def logs(
             "-C", "--around", min=0, help="With --grep: number of lines to show around each match."
         ),
     ] = 0,
-    context: Annotated[
-        int, typer.Option("--context", min=0, hidden=True, help="Same as --around.")
-    ] = 0,
 ) -> None:
     """Show the logs of all hosts, oldest first."""
     session = session_of(ctx)
     if follow and until:
         raise InvalidInput("give --follow or --until, not both")
     if not grep:
-        warn_ignored(session.flags, {"--around": around, "--context": context}, "without --grep")
+        warn_ignored(session.flags, {"--around": around}, "without --grep")
 
     with session.control() as control:
         refuse_unknown(control)
@@ -106,7 +103,6 @@ def logs(
         if control.environment:
             log_filter = _of_copy(control, log_filter, names or [])
 
-        around = around or context
         nearby = ContextFilter(service.matcher(log_filter), around if grep else 0)
         # Lines around a match are only known if the hosts send all lines.
         read_filter = replace(log_filter, grep="") if around else log_filter

@@ -8,7 +8,7 @@ import typer
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.output.render.basics.table import builtin, to_document
+from flowctl.output.render.basics.table import to_document
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.control import Control
 from flowctl.services.networks.network_requests import Requested

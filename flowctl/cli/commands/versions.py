@@ -1,21 +1,16 @@
 """`versions` and `restore`: the earlier recipes of networks and processors."""
 
-import re
-from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from flowctl.base.system import ssh_calls
 from flowctl.cli.commands.recipe import Comment, carry_out, confirm, show_plans
-from flowctl.cli.frame import given_network
 from flowctl.cli.frame.completion import complete_network, complete_version
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import is_whole, show_pages, show_table
 from flowctl.cli.frame.output_filters import row_filter
 from flowctl.cli.frame.parameters import Timeout, Wait, Yes
 from flowctl.cli.frame.session import session_of
-from flowctl.errors import InvalidInput
 from flowctl.output.presenters import wording
 from flowctl.output.presenters.history import version_table
 from flowctl.output.presenters.selection import Selection
@@ -23,14 +18,11 @@ from flowctl.output.render.basics.table import tables
 from flowctl.output.render.networks import versions as view
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.object_names import refuse_unknown
-lazy from flowctl.features.backup.commands.backup import recover
 lazy from flowctl.services.networks import recipes
 lazy from flowctl.services.networks import versions as service
 
 versions_app = command_app()
 restore_app = command_app()
-_VERSION = re.compile(r"[^./@\s]+(/[^./@\s]+)?(@((?P<number>\d+)|\S*))?")
-"""A version of an app or processor, possibly without its number."""
 
 
 @versions_app.command(
@@ -96,10 +88,6 @@ def restore(
         bool,
         typer.Option("--dry-run", help="Show what would be changed, without doing it."),
     ] = False,
-    replace: Annotated[
-        bool,
-        typer.Option("--replace", hidden=True, help="With a backup, as in `flowctl recover`."),
-    ] = False,
     yes: Yes = False,
     wait: Wait = False,
     timeout: Timeout = "",
@@ -113,22 +101,7 @@ def restore(
     """
     session = session_of(ctx)
     limit = seconds(timeout)
-    if _is_backup(version):  # the earlier form of `recover`
-        if ssh_calls.is_host():
-            raise InvalidInput(
-                f"{version} is not a version, and backups are not available over SSH",
-                remedy="write APP@NUMBER, or run `flowctl recover` on the host",
-            )
-        if comment or wait or timeout:
-            raise InvalidInput("a backup takes only --dry-run, --replace and -y")
-        if not dry_run:
-            given_network.refuse_for_all(session, "restore")
-        else:
-            given_network.warn_of_others(session, ["all networks"])
-        recover(ctx, version, dry_run=dry_run, replace=replace, yes=yes)
-        return
-    if replace:
-        raise InvalidInput(f"--replace is for backups, {version} is a version")
+
     with session.control() as control:
         plans = [service.plan(control, version)]
         if dry_run:
@@ -137,15 +110,3 @@ def restore(
         confirm(session, control, plans, f"Restore {version}?", yes=yes)
         acting = service.with_restore_comment(control, version, comment)
         carry_out(session, acting, plans, wait=wait, limit=limit, action="restore")
-
-
-def _is_backup(text: str) -> bool:
-    """Return whether this is the name of a backup; a complete version never is.
-
-    >>> _is_backup("shop@12"), _is_backup("shop/price@new")
-    (False, False)
-    >>> _is_backup("-"), _is_backup("./shop@12")
-    (True, True)
-    """
-    match = _VERSION.fullmatch(text)
-    return text == "-" or not match or (not match["number"] and Path(text).is_file())

@@ -144,7 +144,6 @@ UNUSED_WITH: dict[str, dict[str, tuple[str, ...]]] = {
     },
     "library insert": dict.fromkeys(("--wait", "--timeout"), ("--dry-run",)),
     "library update": dict.fromkeys(("--wait", "--timeout"), ("--dry-run",)),
-    "logs": {"--context": ("--around",)},
     "replay": {"--edit": ("--dry-run",)},
     "restore": dict.fromkeys(("--wait", "--timeout", "--comment"), ("--dry-run",)),
     "run": {"--keep": ("--here",)},

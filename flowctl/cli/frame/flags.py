@@ -92,8 +92,6 @@ def hoist(line: Sequence[str]) -> list[str]:
     ['-n', 'shop', 'graph', '-o', 'dot']
     >>> hoist(["ls", "processors", "-n"])
     ['-n']
-    >>> hoist(["logs", "--context", "prod"]), hoist(["logs", "--context", "3"])
-    (['--context', 'prod', 'logs'], ['logs', '--context', '3'])
     """
     front: list[str] = []
     command_options: list[str] = []
@@ -103,7 +101,7 @@ def hoist(line: Sequence[str]) -> list[str]:
 
     while words:
         word = words.pop(0)
-        place = command_options if _is_own(verb, word, words[:1] if rest else []) else front
+        place = command_options if _is_own(verb, word) else front
         if word == "--":
             rest += [word, *words]
             break
@@ -122,13 +120,9 @@ def hoist(line: Sequence[str]) -> list[str]:
     return [*front, *rest[:1], *command_options, *rest[1:]]
 
 
-def _is_own(verb: str, word: str, after: Sequence[str]) -> bool:
+def _is_own(verb: str, word: str) -> bool:
     """Return whether a command has its own option with the name of a global one."""
-    name, _, value = word.partition("=")
-    if name == "--output" or word[:2] == "-o":
-        return verb in OWN_OUTPUT
-    # `logs --context N` is the older name of `logs --around N`.
-    return verb == "logs" and name == "--context" and (value or "".join(after)).isdigit()
+    return verb in OWN_OUTPUT and (word.partition("=")[0] == "--output" or word[:2] == "-o")
 
 
 def _verb(line: Sequence[str]) -> str:

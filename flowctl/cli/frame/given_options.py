@@ -203,7 +203,7 @@ def _check_confirmation(session: Session) -> None:
 
 def _warn_of_unused(flags: Flags, given: Sequence[Given], names: Sequence[str], where: str) -> None:
     """Warn of those among some global options that are given, and not handled."""
-    # `graph --output` and `logs --context N` are options of these commands.
+    # `graph --output` is an option of that command.
     global_ones = [one for one in given if one.is_global]
     for name in names:
         value = _last(global_ones, name)

@@ -15,7 +15,6 @@ from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.wait_reasons import WAIT_REASONS, WaitKind
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.words import GATHER
-from flowctl.model.states import CallStatus
 
 OPEN = (RunStatus.RUNNING, *WAIT_REASONS)
 """The statuses of runs that have not ended."""
@@ -24,20 +23,6 @@ STATUS_NAMES: Mapping[str, tuple[RunStatus, ...]] = {
     **{status.value: (status,) for status in RunStatus if status is not RunStatus.DEAD},
 }
 """What users may give as a status."""
-_OF_CALLS: Mapping[str, tuple[RunStatus, ...]] = {
-    CallStatus.RECEIVED: (RunStatus.RUNNING, RunStatus.QUEUED),
-    CallStatus.WAITING: (
-        RunStatus.APPROVAL,
-        RunStatus.EVENT,
-        RunStatus.KEPT,
-        RunStatus.JOIN,
-        RunStatus.HELD,
-    ),
-    CallStatus.FINISHED: (RunStatus.DONE,),
-    CallStatus.JOINED: (RunStatus.DONE,),
-    CallStatus.SUPERSEDED: (RunStatus.DONE,),
-}
-"""The further statuses of calls, which 0.6.0 accepted for runs."""
 
 
 class RunFilter(Struct, frozen=True, kw_only=True):
@@ -77,7 +62,7 @@ def parse_statuses(names: Iterable[str]) -> tuple[RunStatus, ...]:
     Raises:
         InvalidInput: one is unknown.
     """
-    meanings = (_OF_CALLS.get(name) or _look_up(name, STATUS_NAMES, "run status") for name in names)
+    meanings = (_look_up(name, STATUS_NAMES, "run status") for name in names)
     return tuple(status for statuses in meanings for status in statuses)
 
 

@@ -73,7 +73,6 @@ def test_an_unused_option_is_named(
     ("command", "warning", "needed"),
     [
         ("logs --around 2", "--around has no effect without --grep", "--grep=price"),
-        ("logs --context 2", "--context has no effect without --grep", "--grep=price"),
         ("tree --users", "--users has no effect without a name", "processor/store"),
     ],
 )

@@ -254,7 +254,7 @@ class TestExamples:
         for line in (
             "db drop -y",
             "down",
-            "restore all.backup",
+            "recover all.backup",
             "gc --keep calls=1h",
             "store set database",
         ):

@@ -34,6 +34,7 @@ def test_all_approvals_of_a_run_are_found_and_decided(tmp_path: Path) -> None:
     assert json.loads(command.ok("ls", "runs", "-o", "jsonl").out)["approvals"] == ids
     assert "approval (2 at" in command.ok("ls", "runs", "--unfinished").out
     assert 'invalid run status "finishd"' in command("ls", "runs", "--status", "finishd").err
+    assert "done" in command("ls", "runs", "--status", "finished").err  # a status of calls
     assert "has no failed call to retry" in command("errors", "retry", "--run", RUN).err
     assert "Reject 2 calls in 1 run?" in command("reject", "--run", RUN).err
     assert len(command.ok("ls", "approvals", "-o", "name").out.split()) == 2

@@ -235,7 +235,8 @@ class _NetworkTree:
         """Return the network."""
         below = tuple(self.processor(processor) for processor in self.topology.processors)
         desired, running = (
-            sum(int(child.document[key]) for child in below) for key in ("concurrency", "running_concurrency")
+            sum(int(child.document[key]) for child in below)
+            for key in ("concurrency", "running_concurrency")
         )
 
         held = [plug.depth for plug in self.reading.overlay.plugs.values()]

@@ -145,7 +145,9 @@ def build(
         kind=kind,
         columns=tuple(field.column for field in fields),
         rows=tuple(zip(*cells, strict=True)) if with_cells else ((),) * len(objects),
-        items=tuple(dict(zip(keys, row, strict=True)) for row in zip(*builtin(values), strict=True)),
+        items=tuple(
+            dict(zip(keys, row, strict=True)) for row in zip(*builtin(values), strict=True)
+        ),
         names=tuple(name(thing) for thing in objects),
         footer=footer,
         total=total,

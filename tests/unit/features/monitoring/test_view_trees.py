@@ -24,8 +24,10 @@ def socket(name: str, depth: int | None = 0) -> TreeItem:
     return TreeItem("socket", name, "shop", document={"depth": depth})
 
 
-PARSE = processor("parse", socket("parse.rows", 7), socket("parse.tick"), cpus=1)
-STORE = processor("store", socket("store.save", None), status="error", error="no disk", cpus=4)
+PARSE = processor("parse", socket("parse.rows", 7), socket("parse.tick"), concurrency=1)
+STORE = processor(
+    "store", socket("store.save", None), status="error", error="no disk", concurrency=4
+)
 SHOP = TreeItem("network", "shop", document={"status": "error"}, children=(PARSE, STORE))
 NAMES = ["shop", "parse", "parse.rows", "parse.tick", "store", "store.save"]
 
