@@ -341,6 +341,39 @@ def test_a_change_of_another_processor_does_not_release_withdrawn_code(me):
             apply_processors(me, {"p": python(NEW), **others})
 
 
+def withdrawn_commit(me, code_of_q):
+    """Return the withdrawn files of a commit in which `p` has the canary, and `q` has none."""
+    apply_processors(me, {"p": python(OLD, canary="10%"), "q": python(OLD)})
+    files = {"p": python(NEW, canary="10%"), "q": python(code_of_q)}
+    rollout = apply_processors(me, files, commit="a" * 40).rollout
+    me.store.rollouts.note(rollout, serving_at=me.clock.now())
+    rollout_ends.withdraw(me, rollout, "fails")
+    return files
+
+
+def test_a_canary_with_a_part_of_withdrawn_code_does_not_let_a_repeated_job_release_it(me):
+    withdrawn = withdrawn_commit(me, NEW)
+    running = apply_processors(me, withdrawn | {"q": python(THIRD)}, commit="b" * 40).rollout
+
+    with pytest.raises(Refused, match="withdrawn release"):
+        apply_processors(me, withdrawn, commit="a" * 40)
+    assert [rollout.id for rollout in me.store.rollouts.active("n")] == [running.id]
+
+
+def test_a_second_canary_of_withdrawn_code_proves_nothing_until_its_promotion(me):
+    apply_processors(me, withdrawn_commit(me, OLD), "10%", commit="a" * 40)
+    without_canary = {"p": python(NEW), "q": python(THIRD)}
+
+    with pytest.raises(Refused, match="withdrawn release"):
+        apply_processors(me, without_canary)
+
+    applied = apply_processors(me, {"p": python(NEW, canary="10%"), "q": python(THIRD)})
+    assert any("withdrawn release" in warning for warning in applied.plan.warnings)
+
+    rollout_ends.promote(me, applied.rollout, "as good")
+    assert not apply_processors(me, without_canary | {"q": python(WITH_G)}).plan.warnings
+
+
 def test_a_withdrawn_task_is_not_proven_by_the_stable_code_around_it(me):
     apply_processors(me, {"p": python(THIRD)})
     with_task = {"p": python(THIRD, "fg", canary="10%")}

@@ -17,6 +17,7 @@ from flowctl.model.cluster.journal import Author
 from flowctl.model.cluster.placement import Assignment, Create
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
+from flowctl.model.networks.commit import Checkout
 from flowctl.model.networks.locks import Lock
 from flowctl.model.states import WorkerStatus
 from flowctl.planning.rollout_reports import sentence
@@ -77,11 +78,18 @@ def apply(control: Control, code: str, share: float = 0.0, **keys: Any) -> Any:
 
 
 def apply_processors(
-    control: Control, processors: dict[str, Any], share: str | None = None, **keys: Any
+    control: Control,
+    processors: dict[str, Any],
+    share: str | None = None,
+    *,
+    commit: str = "",
+    **keys: Any,
 ) -> applying.Applied:
     """Apply a recipe as the command does."""
     text = json.dumps({"network": "n", "processors": processors, **keys})
-    plans = applying.plan(control, [recipe_reading.parse_recipe(text, "n.yaml", Path("/"))])
+    recipe = recipe_reading.parse_recipe(text, "n.yaml", Path("/"))
+    checkout = Checkout(commit=commit) if commit else None
+    plans = applying.plan(control, [replace(recipe, checkout=checkout)])
     applied = []
     request = release_checks.Request(canary=share)
     applying.carry_out(
