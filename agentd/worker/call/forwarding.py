@@ -26,6 +26,7 @@ from flowctl.model.calls.tickets import (
     Reason,
     Tickets,
     branch,
+    follows_failure,
     position_of,
     reason_of,
     unite,
@@ -72,7 +73,9 @@ def calls_of_fork(
     }
     socket_tickets = [tickets[id(slot)].carried.get(route.socket.id) for slot in slots]
     positions = [position_of(ticket) if ticket else () for ticket in socket_tickets]
-    pairings = pair(list(zip(positions, slots, strict=True)), arrived.needs)
+    placed = list(zip(positions, slots, strict=True))
+    has_failed_call = any(follows_failure(ticket) for ticket in socket_tickets if ticket)
+    pairings = pair(placed, arrived.needs, has_failed_call=has_failed_call)
 
     absences = [slot for slot in slots if slot.message.content_type == ABSENT]
     has_failure = any(reason_of(slot.message) is Reason.FAILURE for slot in absences)

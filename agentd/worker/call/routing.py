@@ -406,9 +406,12 @@ def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgo
     tickets = route.tickets(message, outcome.gathers)
     by_output = _messages_by_output(route, message, plugs, outputs, outcome, tickets.scatters)
     outgoing = [sent for messages in by_output for sent in messages]
-    unused = _unused_queues(route, outgoing)
+    unchosen = route.collectors.unchosen_arguments(
+        offered=(plug.queue for plug in route.outbound if plug.spec.kind is not PlugKind.ERROR),
+        chosen={sent.queue for sent in outgoing},
+    )
     if not outcome.scatter:
-        return send_once(tickets, message, outgoing, unused)
+        return send_once(tickets, message, outgoing, unchosen)
 
     chosen = [plug for plug in plugs if accepts(plug, CallOutput(b""), outcome.routes)]
     forking = forking_plugs(route.collectors, route.socket.id, chosen)
@@ -417,19 +420,13 @@ def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgo
     )
 
     scatter = Scatter(tickets, message, route.socket.id, chosen, is_directed=is_directed)
+    absences = scatter.report_choice(unchosen)
     scattered = [
         sent
         for index, messages in enumerate(by_output)
-        for sent in scatter.value(index, len(outputs), messages, unused)
+        for sent in scatter.value(index, len(outputs), messages)
     ]
-    return scattered + (scatter.surplus() if outputs else scatter.end(0))
-
-
-def _unused_queues(route: CallRoute, outgoing: Sequence[Outgoing]) -> list[QueueName]:
-    """Return the queues of the plugs that a successful call has chosen for none of its outputs."""
-    used = {sent.queue for sent in outgoing}
-    offered = (plug.queue for plug in route.outbound if plug.spec.kind is not PlugKind.ERROR)
-    return [queue for queue in offered if queue not in used]
+    return scattered + absences + (scatter.surplus() if outputs else scatter.end(0, unchosen))
 
 
 def _plugs_for(route: CallRoute, outcome: CallEnd) -> list[Plug]:

@@ -51,8 +51,12 @@ class Progress(NamedTuple):
     """That of these values."""
     has_diverged: bool = False
     """They differ from those that have left; no further value leaves."""
+    declined: frozenset[QueueName] = frozenset()
+    """The queues of the plugs that were offered to each of these values, and that none chose."""
 
-    def after(self, value: StreamValue, contents: Mapping[str, str]) -> Progress:
+    def after(
+        self, value: StreamValue, contents: Mapping[str, str], plugs: Sequence[Plug]
+    ) -> Progress:
         """Return the progress after a value; `contents` has the checksums of stored values."""
         if self.has_diverged:
             return self
@@ -63,7 +67,15 @@ class Progress(NamedTuple):
             return self._replace(has_diverged=True)
         if position > passed.count:
             passed = Passed(position, position, checksum)
-        return Progress(passed, position, checksum)
+
+        declined = self.declined
+        if declined or not value.position:
+            output = value.output
+            own = frozenset(
+                plug.queue for plug in plugs if not accepts(plug, output, output.routes)
+            )
+            declined = own & declined if value.position else own
+        return Progress(passed, position, checksum, declined=declined)
 
 
 def _checksum(before: bytes, value: CallOutput, contents: Mapping[str, str]) -> bytes:
@@ -186,6 +198,7 @@ class StreamPlugs:
             outbound = [plug for plug in assignment.outbound if plug.spec.source in names]
         self.plugs = [plug for plug in outbound if plug.spec.kind is PlugKind.RESULT]
         self._unpaced = assignment.unpaced
+        self._collectors = assignment.collectors
         self._socket = route.socket
         self._message = message
         entries = route.tickets(message, joined).entries()
@@ -211,9 +224,11 @@ class StreamPlugs:
             sent += self._scatter.value(position, UNKNOWN_TOTAL, of_value)
         return sent
 
-    def end(self, total: int) -> list[Outgoing]:
-        """Return the messages by which gathers and joins learn the number of values."""
-        return self._scatter.end(total)
+    def end(self, progress: Progress) -> list[Outgoing]:
+        """Return the messages by which gathers and joins learn that no further value comes."""
+        offered = {plug.queue for plug in self.plugs}
+        unchosen = self._collectors.unchosen_arguments(offered, offered - progress.declined)
+        return self._scatter.end(progress.passed.count, unchosen)
 
     def _message_for(self, plug: Plug, position: int, value: CallOutput) -> Outgoing:
         message = self._message

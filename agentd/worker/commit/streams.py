@@ -94,7 +94,7 @@ class _Taken(NamedTuple):
         sent = self.stream.sent
         for value in self.values:
             is_fresh = value.position >= progress.passed.count
-            progress = progress.after(value, self.stream.contents)
+            progress = progress.after(value, self.stream.contents, self.plugs.plugs)
             if progress.has_diverged:
                 break
             if is_fresh:
@@ -243,7 +243,8 @@ def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None
     finished.outgoing = tuple(at_stream_end(sent, total) for sent in finished.outgoing)
     if finished.call.status is CallStatus.FINISHED:
         now = control.clock.now()
-        ends = StreamPlugs(assignment, call.route, call.message, call.gathers, now).end(total)
+        plugs = StreamPlugs(assignment, call.route, call.message, call.gathers, now)
+        ends = plugs.end(stream.progress)
         finished.outgoing += tuple(ends)
         stream.sent += len(ends)  # a run is complete when each output has its call
 

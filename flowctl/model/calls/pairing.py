@@ -7,7 +7,11 @@ the same `left`.
 
 A position that lacks an argument fails, unless an absence explains that: then it is skipped. An
 absence at an outer position explains nothing if the argument has other values inside that position:
-the generator was too short. An absence that reports a failure skips the position in any case.
+the generator was too short. An absence that names arguments explains only the lack of these. An
+absence that reports a failure skips the position in any case.
+
+If an argument has no value at all, an absence or a failed call at any position explains that.
+Without either, the argument got its plug after the fork, and the other values must not vanish.
 """
 
 from collections import defaultdict
@@ -15,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from flowctl.model.calls.joining import Slot
-from flowctl.model.calls.tickets import ABSENT, Reason, reason_of
+from flowctl.model.calls.tickets import ABSENT, Reason, reason_of, unchosen_arguments
 
 Position = tuple[int, ...]
 
@@ -29,7 +33,9 @@ class Pairing(NamedTuple):
     """Why it fails instead of running; empty if it runs or is skipped."""
 
 
-def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[Pairing]:
+def pair(
+    placed: Sequence[tuple[Position, Slot]], needs: Sequence[str], *, has_failed_call: bool
+) -> list[Pairing]:
     """Return the calls for the values and absences of a complete join.
 
     `placed` is in the order of their tickets.
@@ -37,12 +43,16 @@ def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[
     values: defaultdict[Position, list[Slot]] = defaultdict(list)
     absences = {reason: _Positions() for reason in Reason}
     filled: defaultdict[str, _Positions] = defaultdict(_Positions)
+    unchosen = _unchosen_positions(placed)
     for position, slot in placed:
-        if slot.message.content_type == ABSENT:
-            absences[reason_of(slot.message)].add(position)
-        else:
+        if slot.message.content_type != ABSENT:
             values[position].append(slot)
             filled[slot.argument].add(position)
+        elif not unchosen_arguments(slot.message):
+            absences[reason_of(slot.message)].add(position)
+
+    has_ended_call = has_failed_call or bool(absences[Reason.NO_VALUE])
+    is_skipped = any(has_ended_call or unchosen[name] for name in needs if not filled[name])
 
     outer = {prefix for position in values for prefix in _prefixes(position)[:-1]}
     pairings: list[Pairing] = []
@@ -50,9 +60,11 @@ def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[
         slots = [slot for prefix in _prefixes(position) for slot in values.get(prefix, ())]
         missing = [name for name in needs if all(slot.argument != name for slot in slots)]
         is_ended = any(
-            absences[Reason.NO_VALUE].explain_gap(position, filled[name]) for name in missing
+            reasons.explain_gap(position, filled[name])
+            for name in missing
+            for reasons in (absences[Reason.NO_VALUE], unchosen[name])
         )
-        if is_ended or absences[Reason.FAILURE].touch(position):
+        if is_skipped or is_ended or absences[Reason.FAILURE].touch(position):
             pairings.append(Pairing(slots, runs=False))
         elif missing:
             at_position = f" at position {'.'.join(map(str, position))}" if position else ""
@@ -68,6 +80,16 @@ def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[
         (*map(id, pairing.values), pairing.runs, pairing.problem): pairing for pairing in pairings
     }
     return list(distinct.values())
+
+
+def _unchosen_positions(placed: Sequence[tuple[Position, Slot]]) -> defaultdict[str, _Positions]:
+    """Return the positions of the absences that name an argument, by argument."""
+    by_argument: defaultdict[str, _Positions] = defaultdict(_Positions)
+    for position, slot in placed:
+        if slot.message.content_type == ABSENT:
+            for name in unchosen_arguments(slot.message):
+                by_argument[name].add(position)
+    return by_argument
 
 
 def _calls(values: list[Slot]) -> Iterator[Pairing]:
@@ -92,6 +114,9 @@ class _Positions:
     def __init__(self) -> None:
         self._exact: set[Position] = set()
         self._around: set[Position] = set()
+
+    def __bool__(self) -> bool:
+        return bool(self._exact)
 
     def add(self, position: Position) -> None:
         self._exact.add(position)

@@ -9,20 +9,19 @@ sends single values into single branches (`is_directed`).
 
 from collections.abc import Sequence
 
-from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing
-from flowctl.model.calls.tickets import Reason, Tickets, generator_mark
+from flowctl.model.calls.tickets import Reason, Tickets, Unchosen, generator_mark
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.networks.flow import Plug
 
 
 def send_once(
-    tickets: Tickets, sender: Message, sent: Sequence[Outgoing], unused: Sequence[QueueName] = ()
+    tickets: Tickets, sender: Message, sent: Sequence[Outgoing], unchosen: Unchosen | None = None
 ) -> list[Outgoing]:
     """Return the messages of a call that is no generator with their tickets, and its absences."""
     joins = tickets.collectors.forked_joins([outgoing.queue for outgoing in sent])
-    passed = tickets.forked(joins, sender.id).pass_on(sender, sent, unused=unused)
-    return passed + tickets.return_surplus(sender)
+    remaining, absences = tickets.forked(joins, sender.id).report_choice(sender, unchosen or {})
+    return remaining.pass_on(sender, sent) + absences + tickets.return_surplus(sender)
 
 
 def forking_plugs(collectors: Collectors, socket_id: str, plugs: Sequence[Plug]) -> list[Plug]:
@@ -59,25 +58,33 @@ class Scatter:
             whole += collectors.forked_joins([plug.queue for plug in plugs])
         self._tickets = tickets.forked(whole, sender.id)
 
-    def value(
-        self, index: int, total: int, sent: Sequence[Outgoing], unused: Sequence[QueueName] = ()
-    ) -> list[Outgoing]:
+    def report_choice(self, unchosen: Unchosen) -> list[Outgoing]:
+        """Return the absences for the arguments that no value has chosen.
+
+        Call it before the first `value`. A stream passes its choice to `end` instead.
+        """
+        self._tickets, absences = self._tickets.report_choice(self._sender, unchosen)
+        return absences
+
+    def value(self, index: int, total: int, sent: Sequence[Outgoing]) -> list[Outgoing]:
         """Return the messages for one value with their tickets, and its absences."""
         if not self._tickets.collectors.by_name:
             return list(sent)
         tickets = self._at(index, total)
         joins = tickets.collectors.forked_joins([outgoing.queue for outgoing in sent])
         tickets = tickets.forked(joins, f"{self._sender.id}.{index}")
-        return tickets.pass_on(self._sender, sent, str(index), unused=unused)
+        return tickets.pass_on(self._sender, sent, str(index))
 
-    def end(self, count: int) -> list[Outgoing]:
+    def end(self, count: int, unchosen: Unchosen) -> list[Outgoing]:
         """Return the absences of a generator without values, or of a stream.
 
         A stream does not know its number of values in advance. It ends with an absence at the
         position `count`, from which a gather learns that number.
         """
         if count:
-            absences = self._at(count, count + 1).pass_on(self._sender, (), "end", Reason.SURPLUS)
+            last = self._at(count, count + 1)
+            tickets, absences = last.report_choice(self._sender, unchosen, self._mark)
+            absences += tickets.pass_on(self._sender, (), "end", Reason.SURPLUS)
         else:
             tickets = self._tickets.at_position(self._sender.id, self._socket_id, 0, 1, "")
             absences = tickets.pass_on(self._sender, (), "end")

@@ -6,8 +6,10 @@ is complete when all parts of its tickets have arrived.
 - A generator issues a ticket for each of its values and gathers, and a fork one for its join.
 - A call divides each ticket among its messages that lead to the collector (`Gather.branches`).
 - If no message of a call leads to a collector, the call sends the ticket straight to that
-  collector, in an absence. A part of the ticket goes that way if the call chooses among its plugs,
-  and thereby leaves an argument of a join without a value.
+  collector, in an absence.
+- If a call chooses plugs that lead to only some arguments of a join, a part of the ticket goes to
+  the join in an absence that names the other arguments. Only the worker of the join knows for
+  certain which of them are required.
 - A ticket is *late* if its collector does not wait for it, as in the retry of a call whose value
   the gather has omitted.
 - A call that has joined values may have several tickets for one collector. The call continues one
@@ -21,11 +23,12 @@ the second item, ticket 1 arrives in an absence. `bill` then has both, and runs 
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
 
-from msgspec import structs
+from msgspec import json, structs
 
+from flowctl.base import decoding
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Gather, Message, Outgoing
 from flowctl.model.calls.values import Value
@@ -39,6 +42,8 @@ FAILED_HERE = "!"
 """The mark of the branch at which a call failed. Values of its retry take other branches, and are
 late.
 """
+type Unchosen = Mapping[str, frozenset[str]]
+"""By join, the arguments to which a call has chosen no plug."""
 _LATE = -1
 """The `total` of a ticket whose collector expects nothing more."""
 _LAST = -1
@@ -62,6 +67,11 @@ _REASONS = frozenset(reason.value for reason in Reason)
 def reason_of(absence: Value) -> Reason:
     """Return the reason of an absence."""
     return next((reason for reason in Reason if reason == absence.body), Reason.NO_VALUE)
+
+
+def unchosen_arguments(absence: Value) -> list[str]:
+    """Return the arguments that an absence names; none if it may stand for any argument."""
+    return decoding.decode(absence.body, list[str]) if absence.body.startswith(b"[") else []
 
 
 def is_lost(value: Value) -> bool:
@@ -105,6 +115,11 @@ def generator_mark(socket_id: str) -> str:
 def position_of(ticket: Gather) -> tuple[int, ...]:
     """Return the positions in the generators that a message passed after its ticket was issued."""
     return tuple(index for index, _, mark in ticket.branches if mark not in ("", FAILED_HERE))
+
+
+def follows_failure(ticket: Gather) -> bool:
+    """Return whether a call has failed or was cancelled after the ticket was issued."""
+    return any(mark == FAILED_HERE for _, _, mark in ticket.branches)
 
 
 def branch(ticket: Gather, index: int, total: int, mark: str = "") -> Gather:
@@ -238,12 +253,10 @@ class Tickets:
         sent: Sequence[Outgoing],
         label: str = "",
         reason: Reason = Reason.NO_VALUE,
-        unused: Sequence[QueueName] = (),
     ) -> list[Outgoing]:
         """Return messages with their parts of the tickets, and the absences for all others.
 
-        `label` distinguishes the IDs of the absences of one call. `unused` are the queues of the
-        plugs that the call has not chosen.
+        `label` distinguishes the IDs of the absences of one call.
         """
         messages = list(sent)
         parts: list[list[Gather]] = [[] for _ in messages]
@@ -264,8 +277,8 @@ class Tickets:
                 parts.append([])
                 if not needs_all(collector):
                     omissions.append(self._omission(sender, collector, label))
-            elif not is_late(ticket) and (not leading or self._omits_argument(name, sent, unused)):
-                leading.append(len(messages))
+            elif not (leading or is_late(ticket)):
+                leading = [len(messages)]
                 messages.append(self.absence(sender, collector, label, reason))
                 parts.append([])
 
@@ -274,13 +287,30 @@ class Tickets:
 
         return list(map(_with_tickets, messages, parts, strict=False)) + omissions
 
-    def _omits_argument(
-        self, join: str, sent: Sequence[Outgoing], unused: Sequence[QueueName]
-    ) -> bool:
-        """Return whether only a plug that was not chosen leads to some argument of a join."""
-        reach = self.collectors.reach
-        offered = {argument for queue in unused for argument in reach(queue).get(join, ())}
-        return bool(offered.difference(*(reach(own.queue).get(join, ()) for own in sent)))
+    def report_choice(
+        self, sender: Message, unchosen: Unchosen, mark: str = ""
+    ) -> tuple[Tickets, list[Outgoing]]:
+        """Return the tickets that remain, and the absences that name the unchosen arguments.
+
+        The absences have the position of the call. So at the end of a stream, `mark` is that of
+        the stream. They need no ticket for a later collector, because the chosen plugs lead there.
+        """
+        carried = dict(self.carried)
+        absences = []
+        for name, arguments in unchosen.items():
+            if (ticket := carried.get(name)) is None or is_late(ticket):
+                continue
+            carried[name] = branch(ticket, 0, 2)
+            part = _without_position(branch(ticket, 1, 2), mark) if mark else branch(ticket, 1, 2)
+
+            message = sender.child(
+                child_call_id(sender.id, f"{ABSENT} {name} unchosen", 0),
+                Value(json.encode(sorted(arguments)), ABSENT),
+                gathers=(*self.scatters, part),
+            )
+            absences.append(Outgoing(queue=self.collectors.by_name[name].queue, message=message))
+
+        return self.holding(carried), absences
 
     def _omission(self, sender: Message, gather: Collector, label: str) -> Outgoing:
         """Return an absence without tickets, whose record makes the run partial."""

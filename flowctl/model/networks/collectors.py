@@ -89,6 +89,27 @@ class Collectors(Struct, frozen=True):
             if frozenset().union(*filled) == self.by_name[name].arguments and len(set(filled)) > 1
         ]
 
+    def unchosen_arguments(
+        self, offered: Iterable[QueueName], chosen: Iterable[QueueName]
+    ) -> dict[str, frozenset[str]]:
+        """Return the arguments that only the other offered queues lead to, by join.
+
+        Joins to which no chosen queue leads are left out.
+        """
+        possible = self._arguments_behind(offered)
+        return {
+            join: missing
+            for join, filled in self._arguments_behind(chosen).items()
+            if (missing := possible[join] - filled)
+        }
+
+    def _arguments_behind(self, queues: Iterable[QueueName]) -> defaultdict[str, frozenset[str]]:
+        by_join = defaultdict[str, frozenset[str]](frozenset)
+        for queue in queues:
+            for name, arguments in self.reach(queue).items():
+                by_join[name] |= arguments
+        return by_join
+
     def joins_of_lists(self, gathers: Iterable[Collector]) -> list[Collector]:
         """Return the joins whose fork is the whole call of the generator of these gathers."""
         return [self.by_name[name] for gather in gathers for name in gather.forked]

@@ -19,7 +19,7 @@ def after(passed: Passed, *runs: str) -> Progress:
         for digit in run:
             stream.add(CallOutput(digit.encode()), ends_portion=False, now=0.0)
     for value in stream.values:
-        progress = progress.after(value, {})
+        progress = progress.after(value, {}, ())
     return progress
 
 

@@ -78,6 +78,14 @@ def test_a_gather_fails_if_a_value_has_lost_its_way(run, rule):
     assert waiting(run.flow) == []
 
 
+def test_a_join_fails_if_an_argument_got_its_plug_after_the_fork(run):
+    waits = {"task": "same", "wait": "all"}
+    run.begin(["s price", "s other", "price j", "other j"], 2, "p.s", j=waits)
+    run.apply(["s price", "s other", "s m", "price j", "other j", "m j"], j=waits)
+    run.retry()
+    assert failure_types(run.flow) == ["incomplete"]
+
+
 def test_a_gather_omits_a_value_that_has_lost_its_way(run):
     run.begin(["each price", "price m", f"m all {WAIT}"], [1, 2, 3])
     run.apply(["each price", "each m", "m all gather=p.each on_failure=omit"])
