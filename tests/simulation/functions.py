@@ -2,7 +2,7 @@
 
 import json
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 from math import inf
@@ -10,7 +10,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, NoReturn
 
-from flowctl import Failure, Retry
+from flowctl import Failure, Retry, Route
 from tests.simulation import values
 from tests.simulation.expressions import Steps
 from tests.simulation.graph import Node
@@ -177,6 +177,13 @@ class Function:
             self._attempt(context, arguments, outputs[: self._node.fails_after], start=start)
         elif not self._has_diverged(context):  # the worker may stop it at any moment
             self._attempt(context, arguments, outputs, start=start)
+
+    def choosing_generator(
+        self, context: Any, arguments: Arguments, plugs: Collection[str]
+    ) -> Iterator[Route]:
+        for value in self.generator(context, arguments):
+            route = values.choose(self._node.routes, value)
+            yield Route(value, plugs=[name for name in plugs if name.endswith(f"-{route}")])
 
     def _has_diverged(self, context: Any) -> bool:
         earlier = self._ledger.read() if self._node.diverges else ()

@@ -32,11 +32,15 @@ def draw(seed: int) -> Flow:
     return _with_compositions(flow, random) if random.random() < _COMPOSING else flow
 
 
-def draw_plugs(seed: int) -> Flow:
-    """Return the flow of a seed without compositions: the first one that is small enough, and has one result."""
+def draw_plugs(seed: int, *, with_choice: bool = False) -> Flow:
+    """Return the flow of a seed without compositions: the first one that is small enough, and has one result.
+
+    `with_choice` gives it a join behind a generator that chooses a plug for each value.
+    """
     for attempt in count():
         random = Random(f"{seed}/{attempt}")
-        flow = _Shapes(seed, random).whole()
+        shapes = _Shapes(seed, random)
+        flow = shapes.around_choice() if with_choice else shapes.whole()
         if len(flow.nodes) <= MOST_SOCKETS:
             add_options(flow, random)
             if is_specified(flow):
@@ -89,6 +93,31 @@ class _Shapes:
         for number in range(random.choice((1, 1, 2, 3))):
             flow.sends += [Send(name, number) for name in self._entries]
         return flow
+
+    def around_choice(self) -> Flow:
+        ends = self._entry()
+        if self._chance(0.3):
+            generator = self._generator(ends)
+            (joined,) = self._join_behind_choice(_ends(generator))
+            self._task([self._gathered(joined, generator)])
+        elif self._chance(0.3):
+            self._task(self._joined([ends, self._join_behind_choice(ends)], {}))
+        else:
+            self._task(self._join_behind_choice(ends))
+        self._flow.sends += [Send(self._entries[0], number) for number in range(2)]
+        return self._flow
+
+    def _join_behind_choice(self, ends: Ends) -> Ends:
+        generator = self._generator(self._scatter(ends, 0) if self._chance(0.25) else ends)
+        generator.routes = self._table("a", "b")
+        if self._chance(0.4):
+            generator.keys["stream"] = True
+
+        branches = [self._branch(ends, 0)]
+        for route in "ab":
+            chosen = _ends(generator, route=route)
+            branches.append(chosen if self._chance(0.5) else self._gate(self._task(chosen), 0))
+        return self._joined(branches, {})
 
     def _chance(self, share: float) -> bool:
         return self._random.random() < share

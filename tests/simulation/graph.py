@@ -52,6 +52,8 @@ class Node:
     optional: tuple[str, ...] = ()
     table: tuple[Any, ...] = ()
     """Numbers of values, names of routes, verdicts of an approval, or whether a gate passes or a task `returns`."""
+    routes: tuple[str, ...] = ()
+    """For a generator that chooses one plug for each value: a table of their routes."""
     failures: tuple[str, ...] = ()
     """A table of "", "once" (the first attempt fails) and "broken" (all fail until the repair)."""
     fails_after: int = 0

@@ -192,6 +192,8 @@ class Interpreter:
         routes = {""}
         if call.node.kind in ("router", "chooser") and on == "result":
             routes = set(values.choose(call.node.table, call.arguments)) or {"unmatched"}
+        elif call.node.routes and on == "result":
+            routes = {values.choose(call.node.routes, value)}
         for plug in self._flow.leaving(call.node.name, on):
             if plug.route in routes:
                 kept = descent if self._flow.keeps_descent(plug) else ()

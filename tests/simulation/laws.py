@@ -163,9 +163,12 @@ def _counted_outputs(trial: Trial, observed: Observed) -> Iterator[Violation]:
     for attempt in observed.attempts:
         if attempt.succeeded and attempt.call in observed.outputs and attempt.socket not in steps:
             plugs = flow.leaving(attempt.socket, "result")
-            least = len(attempt.outputs) * len(plugs)
+            chooses = bool(flow.nodes[attempt.socket].routes)
+            least = len(attempt.outputs) * (1 if chooses else len(plugs))
             # The end of the stream is a further message to each gather and join.
-            most = least + sum(bool(plug.gather or plug.argument) for plug in flow.reach(plugs))
+            ends = sum(bool(plug.gather or plug.argument) for plug in flow.reach(plugs))
+            # A value that chooses its plug is an absence for those behind the other plugs.
+            most = least + ends * (1 + chooses * len(attempt.outputs))
             # A gather that the values cannot reach gets an absence for each, and the end.
             gathers = [plug for plug in flow.plugs if plug.gather == attempt.socket]
             unreached = [plug for plug in gathers if plug not in flow.reach(plugs)]

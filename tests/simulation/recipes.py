@@ -222,7 +222,7 @@ def _plug(flow: Flow, plug: Plug, network: str, layout: Layout) -> Document:
         found["name"] = f"{prefix}{plug.target}-{plug.argument}"
     elif plug.argument:
         found["argument"] = plug.argument
-    if flow.nodes[plug.source].kind == "chooser" and plug.route:
+    if flow.nodes[plug.source].kind in ("chooser", "generator") and plug.route:
         found["name"] = f"{prefix}{plug.source}-{plug.target}-{plug.route}"
     elif plug.route:
         found["route"] = plug.route
@@ -268,6 +268,11 @@ def _code(flow: Flow, node: Node, layout: Layout) -> list[str]:
     elif node.kind == "chooser":
         lines += [
             f"def {name}(x, context, routes): return _{name}.chooser(context, {arguments}, routes)"
+        ]
+    elif node.routes:
+        lines += [
+            f"def {name}(x, context, routes):",
+            f"    yield from _{name}.choosing_generator(context, {arguments}, routes)",
         ]
     elif sends or node.composes or any(plug.on == "send" for plug in flow.entering(node.name)):
         lines += [

@@ -113,6 +113,7 @@ TESTED = (
         _operations_took_place,
     ),
     # These reach laws that the other quick seeds do not; see `test_laws.py`.
+    Seeds("choices", SERIES["choices"], (), (*range(24), 40), _most_are_accepted),
     Seeds("resumed-streams", SERIES["flows"], (39,)),
     Seeds("interrupted-guards", SERIES["guards"], (210, 931)),
     Seeds("delayed-histories", SERIES["histories"], (34, 817, 971)),

@@ -10,7 +10,7 @@ from tests.simulation.awaited_events import draw_events, draw_late_daemons
 from tests.simulation.combined_grammar import draw_combined, with_cover
 from tests.simulation.disturbances import with_disturbances
 from tests.simulation.extensions import extended
-from tests.simulation.grammar import draw
+from tests.simulation.grammar import draw, draw_plugs
 from tests.simulation.graph import Flow
 from tests.simulation.guard_grammar import draw_with_guards
 from tests.simulation.histories import with_operations
@@ -64,6 +64,12 @@ def _restarted(seed: int) -> Flow:
     return with_restarts(with_cluster(flow) if seed % 4 == 1 else flow)
 
 
+def _choosing(seed: int) -> Flow:
+    """Return a flow with a generator that chooses plugs. By its seed it runs on stepped workers."""
+    flow = draw_plugs(seed, with_choice=True)
+    return with_cluster(flow) if seed % 5 == 0 else flow
+
+
 SERIES: dict[str, Callable[[int], Flow]] = {
     "flows": lambda seed: with_long_loop(draw(seed)),
     "histories": lambda seed: with_operations(draw(seed)),
@@ -71,6 +77,7 @@ SERIES: dict[str, Callable[[int], Flow]] = {
     "workers": lambda seed: with_cluster(draw(seed)),
     "disturbed-workers": lambda seed: with_cluster(with_disturbances(draw(seed))),
     "single-starts": _starting_once,
+    "choices": _choosing,
     "guards": _guarded,
     "extensions": _extended,
     "advice": _advised,

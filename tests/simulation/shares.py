@@ -21,11 +21,12 @@ LOCAL = {
     "requests": 1,
     "flows": 1,
     "disturbances": 1,
+    "choices": 1,
     "guards": 1,
     "events": 1,
     "releases": 1,
 }
-"""The weights within each half. Some flows of `guards`, `extensions` and `advice` run on stepped workers, and count for that half."""
+"""The weights within each half. Some flows of `choices`, `guards`, `extensions` and `advice` run on stepped workers, and count for that half."""
 
 
 class Shares:

@@ -187,7 +187,7 @@ def _move_home(network: str, flow: Flow) -> None:
 def _make_task(name: str, flow: Flow) -> None:
     node = flow.nodes[name]
     if node.kind not in ("task", "program") and not node.lap:
-        flow.nodes[name] = replace(node, kind="task", table=(), steps=(), canvas_keys={})
+        flow.nodes[name] = replace(node, kind="task", table=(), routes=(), steps=(), canvas_keys={})
         for key in ("stream", "timeout"):
             node.keys.pop(key, None)
         flow.plugs = [p for p in flow.plugs if p.source != name or p.on in ("result", "error")]
