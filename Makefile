@@ -7,7 +7,8 @@ SECONDS_ := $(or $(SECONDS),60)
 PROCESSES := 5
 # The quick tests wait less, and each process needs a quarter of a minute to collect them.
 QUICK_PROCESSES := 3
-PYTEST = -m pytest -q --dist loadgroup --no-loadscope-reorder --durations=10 --junitxml=build/durations/$(patsubst .%,%,$@).xml
+# After the end of a process, pytest-xdist would give the test that hangs to one new process after the other.
+PYTEST = -m pytest -q --dist loadgroup --no-loadscope-reorder --max-worker-restart=0 --durations=10 --junitxml=build/durations/$(patsubst .%,%,$@).xml
 SUBMAKE = $(MAKE) --no-print-directory
 # Many containers set it. Each of the thousands of processes of the tests would then compile its modules again.
 unexport PYTHONDONTWRITEBYTECODE

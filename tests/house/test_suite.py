@@ -158,10 +158,35 @@ def test_a_test_that_hangs_is_named_and_the_others_run(suite: Path) -> None:
     assert passed(done.stdout) == ["test_cluster", "test_pair[servers]"]
 
 
+AS_IN_MAKE = ("-n", "1", "--dist", "loadgroup", "--max-worker-restart=0")
+SWALLOWS_THE_LIMIT = """
+import contextlib, threading
+def test_hangs():
+    while True:
+        with contextlib.suppress(BaseException): threading.Event().wait()
+"""
+HANGS_AFTER_A_FAILURE = """
+import threading
+def test_hangs(request):
+    request.addfinalizer(threading.Event().wait)
+    raise KeyError
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "code", [SWALLOWS_THE_LIMIT, HANGS_AFTER_A_FAILURE], ids=["call", "fixture"]
+)
+def test_a_test_that_outlasts_its_limit_ends_its_process(suite: Path, code: str) -> None:
+    write(suite, {"tests/acceptance/test_a_hang.py": code})
+    done = run(suite, "--part", "daemons", "-o", "timeout=2", *AS_IN_MAKE)
+    assert "crashed while running 'tests/acceptance/test_a_hang.py::test_hangs" in done.stdout
+    assert done.returncode == 1
+
+
 def test_every_test_has_a_time_limit(request: pytest.FixtureRequest) -> None:
     assert request.node.get_closest_marker("timeout").args[0] <= 120
-    last_resort = float(request.config.getini("faulthandler_timeout"))
-    assert 0 < float(request.config.getini("timeout")) < last_resort
+    assert float(request.config.getini("timeout")) > 0
 
 
 def test_property_based_tests_are_seeded() -> None:

@@ -12,7 +12,6 @@ Each test is in exactly one part. The first rule that applies decides:
 8. otherwise `quick`.
 """
 
-import faulthandler
 from functools import cache
 from pathlib import Path
 
@@ -118,13 +117,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         position = _ORDER.index(parts[item])
         first_parts[item.path] = min(position, first_parts.get(item.path, position))
     items.sort(key=lambda item: (item not in with_servers, first_parts[item.path]))
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Keep `faulthandler_timeout` of pyproject.toml from ending a test on hosts before its limit."""
-    if part_of(item) == "hosts":
-        faulthandler.cancel_dump_traceback_later()
 
 
 def part_of(item: pytest.Item) -> str:
