@@ -13,8 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.needs import WITH_DJANGO_TASKS
-
 ROOT = Path(__file__).parents[2]
 LIBRARIES = ("typer", "textual", "textual_serve", "rich")
 ALLOWED = {
@@ -59,9 +57,7 @@ def private_members(base: type) -> set[str]:
 def inherited_private_members(module: str, tree: ast.Module) -> Iterator[tuple[str, str]]:
     """Yield the library and the full name of each private member of a base class that a class names."""
     for node in tree.body:
-        if not (isinstance(node, ast.ClassDef) and node.bases) or module.endswith(
-            WITH_DJANGO_TASKS
-        ):
+        if not (isinstance(node, ast.ClassDef) and node.bases):
             continue
         names = {
             getattr(child, "attr", None)

@@ -23,9 +23,7 @@ from tests.properties.test_message_properties import messages
 
 short = st.text(st.characters(exclude_categories=["Cs"]), max_size=60)
 number = st.integers(-(2**63), 2**63 - 1)
-small = st.integers(-(2**31), 2**31 - 1)
-"""For larger ones pika before 1.4 has another type letter."""
-headers = st.dictionaries(short, st.one_of(short, small, st.booleans()), max_size=5)
+headers = st.dictionaries(short, st.one_of(short, number, st.booleans()), max_size=5)
 ours = st.fixed_dictionaries(
     {"headers": headers},
     optional={

@@ -5,14 +5,6 @@ import shutil
 
 import pytest
 
-WITH_DJANGO_TASKS = (
-    "flowctl.django",
-    "django.api",
-    "django.backend",
-    "django.results",
-    "django_tasks.project",
-)
-"""The ends of the modules that cannot be imported here: they need Django 6, or the backport of its tasks."""
 SEPARATOR = "; run "
 """Between what is missing and the command that supplies it, in the reason of a skipped test."""
 SERVERS = "make servers" if os.getuid() == 0 else "sudo make servers"

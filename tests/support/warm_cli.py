@@ -381,8 +381,7 @@ def serve(name: str) -> None:
     for daemon in ("agentd", "schedulerd"):
         import_module(f"{daemon}.__main__")
     for lazy in ("tabulate", "typer._click.decorators"):  # most commands import them later
-        with suppress(ModuleNotFoundError):  # typer has its own click since 0.26
-            import_module(lazy)
+        import_module(lazy)
     _build_commands()
     _read_all_tables()
     server = Server(name)

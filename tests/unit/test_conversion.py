@@ -565,3 +565,8 @@ def test_a_field_that_is_not_sent_is_reported_inside_a_model():
     basket.positions[0].status = "paid"
     with pytest.warns(UserWarning, match=r"Position\.status has init=False"):
         converter(Basket).dump(basket)
+
+
+def test_the_end_of_the_day_is_not_read_as_its_start() -> None:
+    with pytest.raises(Mismatch, match="24:00"):
+        converter(time).load("24:00")

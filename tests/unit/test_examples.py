@@ -16,7 +16,6 @@ import agentd
 import flowctl
 import schedulerd
 from flowctl import client
-from tests.support.needs import WITH_DJANGO_TASKS
 from tests.support.pages import DOCS, GENERATED
 
 FINDER = doctest.DocTestFinder()
@@ -29,7 +28,7 @@ BLOCK = re.compile(r"^```pycon\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 def modules() -> Iterator[ModuleType]:
     for room in (flowctl, agentd, schedulerd):
         for walk_package in pkgutil.walk_packages(room.__path__, f"{room.__name__}."):
-            if not walk_package.name.endswith(("__main__", *WITH_DJANGO_TASKS)):
+            if not walk_package.name.endswith("__main__"):
                 yield importlib.import_module(walk_package.name)
 
 

@@ -223,7 +223,9 @@ def _iso(cls: Any, example: str, format_: str) -> Converter:
     def read(text: str) -> Any:
         if cls is datetime and ":" not in text:  # else a date would pass as midnight
             raise ValueError(text)
-        return cls.fromisoformat(text[:-1] + "+00:00" if text.endswith("Z") else text)
+        if cls is time and text.removeprefix("T").startswith("24"):  # Python would read 00:00
+            raise ValueError(text)
+        return cls.fromisoformat(text)
 
     def write(value: Any) -> Any:
         if cls is time and value.tzinfo is not None and value.utcoffset() is None:

@@ -6,7 +6,6 @@ Only ConnectionError and TimeoutError mean that the request may be repeated. The
 
 from __future__ import annotations
 
-import socket
 import ssl
 import time
 from collections.abc import Mapping
@@ -137,7 +136,7 @@ def _no_response(name: str, error: NoResponse, is_safe: bool) -> Exception:
         return RuntimeError(f"{name}: {error}; {_MAY_HAVE_RUN}")
     if isinstance(error.__cause__, ssl.SSLCertVerificationError):
         return ValueError(f"{name}: {error}; SSL_CERT_FILE names a file of trusted authorities")
-    is_late = isinstance(error.__cause__, socket.timeout)
+    is_late = isinstance(error.__cause__, TimeoutError)
     return (TimeoutError if is_late else ConnectionError)(f"{name}: {error}")
 
 

@@ -177,7 +177,7 @@ def _seconds_left(deadline: float) -> float:
 
 
 def _reason(error: Exception, timeout: float) -> str:
-    if isinstance(error, socket.timeout):
+    if isinstance(error, TimeoutError):
         return f"no complete response within {timeout:.3g} s"
     if isinstance(error, http.client.IncompleteRead):
         return "the connection ended before the end of the body"
