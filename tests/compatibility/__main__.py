@@ -1,4 +1,4 @@
-"""Run the acceptance tests and the manual of a release against the code of this checkout.
+"""Run the acceptance tests and the manual of the previous release against the code of this checkout.
 
 Further arguments go to pytest, such as `-k canvas` or `tests/acceptance/test_client.py`.
 """
@@ -8,6 +8,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import tomllib
 from pathlib import Path
 
 from tests.compatibility import differences, moved_modules, tree
@@ -16,14 +17,20 @@ from tests.released.table import RELEASES
 _PYTEST = ("-m", "pytest", "-q", "-n", "4", "--dist=loadfile", "-o", "testpaths=tests/acceptance")
 
 
+def _warnings() -> list[str]:
+    """Return the options for today's filters of warnings, which fit today's Python and libraries."""
+    project = tomllib.loads((tree.ROOT / "pyproject.toml").read_text())
+    filters = project["tool"]["pytest"]["ini_options"]["filterwarnings"]
+    return ["-o", "filterwarnings=" + "\n".join(filters)]
+
+
 def main() -> int:
-    releases = {release.version: release for release in RELEASES}
     parser = argparse.ArgumentParser(
         prog="python -m tests.compatibility", description=__doc__, allow_abbrev=False
     )
-    parser.add_argument("--release", choices=releases, default=RELEASES[-1].version)
-    arguments, pytest_options = parser.parse_known_args()
-    release = releases[arguments.release]
+    _, pytest_options = parser.parse_known_args()
+    release = RELEASES[-1]
+    listed = differences.of_previous_release()
 
     with tempfile.TemporaryDirectory(prefix="flowctl-compatibility-") as name:
         folder = Path(name)
@@ -31,12 +38,11 @@ def main() -> int:
         tree.assemble(folder, tree.ROOT, release.commit)
         moved_modules.follow(folder / "tests", moved_modules.since(tree.ROOT, release.commit))
 
-        listed = differences.of_release(release.version)
         omissions = differences.apply(folder, listed)
         print(*(f"{item.kind}: {item.reason}" for item in listed), sep="\n", flush=True)
 
         subprocess.run(["bash", ".ci/venv", ".venv", ".[dev]"], cwd=folder, check=True)
-        command = [folder / ".venv/bin/python", *_PYTEST, *omissions, *pytest_options]
+        command = [folder / ".venv/bin/python", *_PYTEST, *_warnings(), *omissions, *pytest_options]
         # As in CI, a skipped test fails.
         environment = os.environ | {"CI": "true"}
         return subprocess.run(command, cwd=folder, env=environment, check=False).returncode

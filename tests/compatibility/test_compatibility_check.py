@@ -1,11 +1,17 @@
 """The check of an earlier release runs its tests, and not those of today, against the new code."""
 
+import fnmatch
+import json
+from pathlib import Path
+
 import pytest
 
 from tests.compatibility import differences, moved_modules, tree
 from tests.compatibility.differences import Difference, Edit
 from tests.released.table import RELEASES
+from tests.support import previous_release
 from tests.support.projects import write
+from tests.surface.listing import released_names
 
 PROJECT = '[project]\nversion = "{0}"\n[tool.pytest.ini_options]\nmarkers = ["{0}"]\n[tool.ruff]\n'
 TEST = """\
@@ -74,8 +80,44 @@ def test_a_difference_must_find_its_text(tmp_path):
         differences.apply(tmp_path, listed)
 
 
-def test_each_listed_difference_has_a_reason_and_an_effect():
-    listed = [item for release in RELEASES for item in differences.of_release(release.version)]
+CHANGELOG = """# Changelog
+## 2.0.0
+### What you must do
+- Use `new` instead of `old`.
+### New
+- A feature.
+## 1.0.0
+### What you must do
+- Migrate.
+"""
 
-    assert listed
-    assert [item for item in listed if not (item.reason and (item.edits or item.omits))] == []
+
+@pytest.mark.parametrize("step", ["", "Use `other`", "A feature.", "Migrate."])
+def test_a_break_needs_a_step_of_its_release_in_the_changelog(step):
+    accepted = [Difference("break", "renamed", step="Use `new`"), Difference("display", "a word")]
+    differences.check_steps(accepted, CHANGELOG, "2.0.0")
+
+    with pytest.raises(ValueError, match="lacks the step for: removed"):
+        differences.check_steps([Difference("break", "removed", step=step)], CHANGELOG, "2.0.0")
+
+
+def test_each_listed_difference_has_a_reason_and_an_effect():
+    for item in differences.of_previous_release():
+        assert item.reason
+        assert item.edits or item.omits or item.removes, item.reason
+
+
+def test_only_the_differences_from_the_previous_release_are_listed():
+    listed = {file.stem for file in Path(__file__).parent.glob("*.toml")}
+    assert listed <= {RELEASES[-1].version}
+
+
+@pytest.mark.slow("releases")
+def test_each_name_that_has_left_the_list_is_an_accepted_difference():
+    released = json.loads(previous_release.read("tests/surface/released.json"))
+    present = released_names()
+    removed = {name for part, names in released.items() for name in {*names} - {*present[part]}}
+
+    patterns = [pattern for item in differences.of_previous_release() for pattern in item.removes]
+    accepted = {name for pattern in patterns for name in fnmatch.filter(removed, pattern)}
+    assert removed == accepted

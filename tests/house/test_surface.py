@@ -26,4 +26,4 @@ from tests.surface.listing import (
 )
 def test_nothing_released_is_missing(part: str, names: Callable[[], Iterator[str]]) -> None:
     missing = set(released_names()[part]) - set(names())
-    assert missing == set(), "keep the old name beside the new one"
+    assert missing == set(), "see tests/compatibility/README.md before you remove a name"

@@ -26,6 +26,7 @@ PREVIOUS = RELEASES[-1]
 RELEASE = {release.version: release for release in RELEASES}
 UV = find_uv_bin()
 _EXTRAS = ("postgres", "uv")
+_OF_APPLICATIONS = ("celery", "pydantic")
 
 _EVALUATE = """
 import sys
@@ -71,11 +72,16 @@ def _git(release: Release, *words: str) -> bytes:
     return done.stdout
 
 
+def read(path: str, release: Release = PREVIOUS) -> bytes:
+    """Return a file of the repository as it was in a release."""
+    return _git(release, "show", f"{release.commit}:{path}")
+
+
 def _tested_versions(release: Release) -> bytes:
     """Return the versions of the libraries with which a release was tested."""
     places = ("flowctl/versions.txt", ".ci/versions.txt")
     found = _git(release, "ls-tree", "--name-only", release.commit, *places)
-    return _git(release, "show", f"{release.commit}:{found.decode().split()[0]}")
+    return read(found.decode().split()[0], release)
 
 
 def install(folder: Path, release: Release) -> Path:
@@ -89,7 +95,9 @@ def install(folder: Path, release: Release) -> Path:
     versions = folder / "versions.txt"
     versions.write_bytes(_tested_versions(release))
     words = ["pip", "install", "--quiet", "--python", folder, "--constraints", versions]
-    subprocess.run([UV, *words, *project["dependencies"], *optional], cwd=folder, check=True)
+    subprocess.run(
+        [UV, *words, *project["dependencies"], *optional, *_OF_APPLICATIONS], cwd=folder, check=True
+    )
     return packages
 
 

@@ -1,6 +1,7 @@
 """What programs and people rely on: commands, options, exit codes, recipe keys, variables, Python names, JSON keys.
 
-`python -m tests.surface` adds what is new to released.json. Nothing is ever removed from it.
+`python -m tests.surface` adds what is new to released.json. A name may leave the list if the
+manual never had it, or with a step in the changelog; see tests/compatibility/README.md.
 """
 
 import inspect
