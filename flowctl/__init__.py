@@ -5,7 +5,6 @@ The public names are imported on first use, so `import flowctl` is fast.
 
 from flowctl import portable
 lazy from flowctl.authoring import Route
-lazy from flowctl.base import added_modules
 lazy from flowctl.client import Flow, LocalFlow, funnel, parallel, pipeline, segment
 lazy from flowctl.client.tasks import CLUSTER as _CLUSTER
 lazy from flowctl.errors import CallFailed, FlowError, TimedOut
@@ -59,5 +58,3 @@ def _load_cluster_dispatcher() -> Dispatcher:
 
 # In an executor, `agentd/runtime/authoring.py` supplies the `portable` of the executor's release.
 portable.load_cluster_dispatcher = _load_cluster_dispatcher
-if not portable.__path__[0].startswith(__path__[0]):
-    added_modules.install()

@@ -34,10 +34,10 @@ from schedulerd.features import Features, Watch
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.fleet.planner import Planner, PlannerRun
 from schedulerd.policy import Policy
-from schedulerd.queues import outbox, previous_queues, unrun_calls
+from schedulerd.queues import former_queues, outbox, unrun_calls
 from schedulerd.queues.approvals import DecidedCalls
+from schedulerd.queues.former_queues import DrainWatch
 from schedulerd.queues.outbox import LeasedCalls
-from schedulerd.queues.previous_queues import DrainWatch
 from schedulerd.queues.queue_requests import QueueRequests
 from schedulerd.queues.queues import QueueSync
 from schedulerd.queues.unrun_calls import UnrunCalls
@@ -320,7 +320,7 @@ class Daemon:
             (PROMPT, scaled(5.0), "claims", lambda leader: leader.claims.reissue(now())),
             (SLOW, scaled(5.0), "unattended", self._reset_unattended),
             (UNRUN, unrun_calls.INTERVAL, "unrun calls", lambda leader: leader.unrun_calls.run()),
-            (UNRUN, previous_queues.INTERVAL, "drained", lambda leader: leader.drains.check()),
+            (UNRUN, former_queues.INTERVAL, "drained", lambda leader: leader.drains.check()),
             (SLOW, policy.autoscale_every, "autoscale", self._rescale),
             (SLOW, policy.sample_every, "stats", self._feature_job("stats")),
             (SLOW, policy.alerts_every, "alerts", self._feature_job("alerts")),

@@ -10,7 +10,7 @@ uploaded copy.
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
-from flowctl.base.config.cluster_use import OLD_SENDER_GUARD, PARENT_IN_PRODUCTION
+from flowctl.base.config.cluster_use import PARENT_IN_PRODUCTION
 from flowctl.base.config.contexts import DEFAULT
 from flowctl.base.config.settings import Settings, known_contexts, load, redact
 from flowctl.base.text import environments
@@ -68,7 +68,7 @@ def of_environment(network: str, environment: str) -> dict[str, str]:
     They replace declared ones: a developer's `.env` must not redirect the tasks of production.
     """
     if environment:
-        return dict([(environments.VARIABLE, environment), OLD_SENDER_GUARD])
+        return {environments.VARIABLE: environment}
     if environments.environment_in_name(network):
         return {environments.VARIABLE: environments.PRODUCTION, PARENT_IN_PRODUCTION: network}
     return {environments.VARIABLE: environments.PRODUCTION}

@@ -191,7 +191,7 @@ def _prepare_process(setup: dict[str, Any], wire: Wire) -> Console:
 
 def _ready_head(source: Python | Command, tasks: list[dict[str, Any]]) -> dict[str, Any]:
     version = ".".join(map(str, sys.version_info[:3]))
-    head = {"pid": os.getpid(), "python": version, "tasks": tasks, "short_calls": True}
+    head = {"pid": os.getpid(), "python": version, "tasks": tasks}
     if isinstance(source, Python) and (commands := source.commands()):
         head["commands"] = commands
     return {**head, **fork_server.report}

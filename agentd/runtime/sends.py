@@ -388,8 +388,6 @@ class Sends(sending.Dispatcher):
     def _socket(self, task: Any) -> str:
         """Return the name of a task's socket in this network."""
         place = self._place
-        if not place:
-            raise RuntimeError("this worker is too old to send; run `flowctl restart` for it")
         if task.app.name not in self._own_apps():
             raise RuntimeError(
                 f'cannot send to {task.app.name}/{task.socket}: a task of "{place["home"]}" '

@@ -19,7 +19,7 @@ lazy import socket
 
 from msgspec import structs
 
-from flowctl.base.clock import Clock, ClusterClock, SystemClock, is_patient
+from flowctl.base.clock import Clock, ClusterClock, SystemClock
 from flowctl.base.config import passwords
 from flowctl.base.config.settings import Settings
 from flowctl.base.config.ssh_addresses import only_commands
@@ -421,8 +421,7 @@ def _open_broker(
         may_have_delayed=partial(_may_have_delayed, store),
     )
     broker = cast("Broker", priority_broker.PriorityBroker(broker, store, clock))
-    # Before `flowctl db migrate`, accounts of an earlier version read queues themselves.
-    if settings.shared and is_by_network(settings.broker) and _are_requests_checked(store):
+    if settings.shared and is_by_network(settings.broker):
         return cast("Broker", requested_queues.RequestedQueues(broker, store, clock))
     return broker
 
@@ -434,12 +433,3 @@ def _may_have_delayed(store: Store) -> bool:
     except FlowError:
         return True
     return age is None or abs(age) > _FIRST_MIGRATION
-
-
-def _are_requests_checked(store: Store) -> bool:
-    try:
-        return store.requests.are_checked()
-    except StateUnavailable:
-        if is_patient():
-            raise
-        return True  # a forked sender opens the broker again, and needs it only to publish

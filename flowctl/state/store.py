@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.commit import Recorder
     from flowctl.state.calls.dropped_steps import DroppedSteps
     from flowctl.state.calls.failure_groups import FailureGroups
+    from flowctl.state.calls.former_records import PreviousQueues
     from flowctl.state.calls.held_calls import HeldCalls
     from flowctl.state.calls.joins import Joins
     from flowctl.state.calls.left_values import LeftValues
@@ -49,7 +50,6 @@ if TYPE_CHECKING:
     from flowctl.state.calls.outbox import Outbox
     from flowctl.state.calls.part_counts import PartCounts
     from flowctl.state.calls.partitions import Partitions
-    from flowctl.state.calls.previous_release import PreviousQueues
     from flowctl.state.calls.recent_failures import RecentFailures
     from flowctl.state.calls.restarted_keys import RestartedKeys
     from flowctl.state.calls.retried_calls import RetriedCalls
@@ -151,7 +151,7 @@ class Traffic:
     """The calls of large runs, piece by piece."""
     parts: PartCounts = _repository("state.calls.part_counts", "PartCounts")
     """The progress of their lists."""
-    previous_queues: PreviousQueues = _repository("state.calls.previous_release", "PreviousQueues")
+    previous_queues: PreviousQueues = _repository("state.calls.former_records", "PreviousQueues")
     """Queues in which messages of 0.6.0 may wait."""
     outbox: Outbox = _repository("state.calls.outbox", "Outbox")
     """Messages that the broker has not confirmed."""

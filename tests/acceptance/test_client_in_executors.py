@@ -1,12 +1,11 @@
-"""During an upgrade, the flowctl of a task's environment runs on the `flowctl.portable` of another release."""
+"""After an upgrade, the previous flowctl in a task's environment runs on the agent's `flowctl.portable`."""
 
 import os
 import subprocess
-import sys
 
 import pytest
 
-from tests.support.previous_release import PREVIOUS, RELEASE, ROOT, PreviousRelease, shared_release
+from tests.support.previous_release import PREVIOUS, ROOT, shared_release
 
 pytestmark = pytest.mark.slow("releases")
 
@@ -14,7 +13,6 @@ PROGRAM = """
 import runpy, sys
 
 environment, agent = sys.argv[1:]
-sys.path.insert(0, environment)
 runpy.run_path(f"{agent}/agentd/runtime/authoring.py")["provide_flowctl"]()
 
 import flowctl.celery.backend, flowctl.celery.transport
@@ -33,46 +31,17 @@ assert flowctl.portable.__file__.startswith(agent)
 # A process that a task starts has no dispatcher of an executor.
 from flowctl.portable.tasks import sending
 
-if flowctl.__version__ != "0.6.0":  # that client cannot connect
-    assert sending.dispatcher() is sys.modules["flowctl.client.tasks"].CLUSTER
-
-# The client of 0.6.0 finds the socket of a Celery task in this way.
-from flowctl.portable.celery.names import receiver_of
-
-assert receiver_of("mail.add", {"mail.other-tasks"}) == "mail.other-tasks"
+assert sending.dispatcher() is sys.modules["flowctl.client.tasks"].CLUSTER
 
 import inspect
 from flowctl.client import handles, local_flow
 
 assert not any(map(inspect.isabstract, [handles.Handle, local_flow._Dispatcher]))
 """
-
-
-RELEASES = pytest.mark.parametrize(
-    ("older", "version"),
-    [
-        ("environment", "0.6.0"),
-        ("environment", "0.7.0"),
-        ("environment", PREVIOUS.version),
-        ("agent", PREVIOUS.version),
-    ],
-)
-
-
-@RELEASES
-def test_the_public_names_work(older: str, version: str) -> None:
-    folders = {"environment": ROOT, "agent": ROOT, older: shared_release(RELEASE[version]).packages}
-    command = [sys.executable, "-P", "-c", PROGRAM, *folders.values()]
-    env = PreviousRelease.env(os.environ)
-    done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-
-
 ALL_MODULES = """
 import importlib, pathlib, runpy, sys
 
 environment, agent = sys.argv[1:]
-sys.path.insert(0, environment)
 runpy.run_path(f"{agent}/agentd/runtime/authoring.py")["provide_flowctl"]()
 
 import flowctl.portable
@@ -84,10 +53,19 @@ for package in ("client", "services", "celery"):
 """
 
 
-@RELEASES
-def test_the_whole_client_loads(older: str, version: str) -> None:
-    folders = {"environment": ROOT, "agent": ROOT, older: shared_release(RELEASE[version]).packages}
-    command = [sys.executable, "-P", "-c", ALL_MODULES, *folders.values()]
-    env = PreviousRelease.env(os.environ)
-    done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
+def run_in_previous_environment(program: str) -> subprocess.CompletedProcess[str]:
+    """Run a program with the Python and the packages of the previous release."""
+    previous = shared_release(PREVIOUS)
+    command = [*previous.python, "-c", program, previous.packages, ROOT]
+    env = previous.env(os.environ)
+    return subprocess.run(command, env=env, capture_output=True, text=True, check=False)
+
+
+def test_the_public_names_work() -> None:
+    done = run_in_previous_environment(PROGRAM)
+    assert done.returncode == 0, done.stderr
+
+
+def test_the_whole_client_loads() -> None:
+    done = run_in_previous_environment(ALL_MODULES)
     assert done.returncode == 0, done.stderr

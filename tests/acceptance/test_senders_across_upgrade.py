@@ -23,11 +23,16 @@ CODE = (
     + """
 def size(value): return len(value)
 def names(value): return sorted(value)
+
+def forward(value):
+    import os, flowctl
+    with flowctl.Flow("senders", state=os.environ["STATE"], broker=os.environ["BROKER"]) as flow:
+        return flowctl.__version__, flow.last.size(value, timeout=60)
 """
 )
 APPLICATION = """
 import sys
-from flowctl import Flow
+from flowctl import Flow, __version__
 
 def send_everything():
     # The key is the same each time.
@@ -38,6 +43,7 @@ def send_everything():
     assert tagged.id in {call.id for call in flow.find_calls({"order": 7})}
     assert flow.last.size("x" * 2_000_000, timeout=60) == 2_000_000
     assert flow.canvas("last.names | last.size")({"a": 1}, timeout=60) == 1
+    assert flow.first.forward("abcd", timeout=60) == [__version__, 4]
     flow.last.size.send("never", delay=3600).cancel()
 
 with Flow("senders") as flow:
@@ -64,8 +70,11 @@ def net(
         log = cluster.settings.paths.logs / f"{name}.log"
         cluster.daemons[name] = Daemon(command, previous.env(cluster.env), log)
     with stage(cluster, "senders") as made:
+        # Its tasks keep the Python and the client of the previous release.
+        servers = {"STATE": cluster.settings.state, "BROKER": cluster.settings.broker}
+        project = {"python": previous.python[0], "env": servers}
         processors = {
-            "first": made.code_processor(CODE, "step", "gated"),
+            "first": made.code_processor(CODE, "step", "gated", "forward", **project),
             "last": made.code_processor(CODE, "size", "names"),
         }
         recipe = made.write(processors)

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from msgspec import json
+from msgspec import json, structs
 
 from flowctl import __version__
 from flowctl.errors import SchemaMismatch
@@ -17,7 +17,13 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.cluster.requests import FOR_AGENTS, CodeQuery, Request, RequestKind
 from flowctl.model.ids import CallId
+from flowctl.model.networks import snapshots
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec
+from flowctl.model.networks.limits import Scale
+from flowctl.model.networks.source import Source, SourceKind
+from flowctl.model.networks.webhooks import Webhook
 from flowctl.state.db.drivers import Mode
+from flowctl.state.db.fields import PROJECT_PATH
 from flowctl.state.schema import Schema
 from flowctl.state.store import Store, open_store
 from tests.servers.postgres import PostgresServer
@@ -302,6 +308,63 @@ def test_its_callers_keep_their_rights_after_the_migration(
         old_caller = PreviousStore(interpreter, caller_url)
         assert old_caller("store.check_compatible(), store.flows.sockets('shop')") == [None, []]
         owner.drop()
+
+
+def apply_every_stored_form(store: Store) -> None:
+    """Apply a network with a project, a policy and a webhook, which 0.9.0 stores in other forms."""
+    snapshot, blobs = snapshots.pack({"src/tasks.py": ("file", b"")})
+    stores.apply(store, NetworkSpec(name="shop"))
+    store.project_files.add("shop", blobs)
+
+    hook = SocketSpec(name="take", task="take", webhook=Webhook())
+    source = Source(kind=SourceKind.PROJECT, project="/shop", snapshot=snapshot, path="src")
+    scale = Scale(max=3, policy="cpu")
+    processor = ProcessorSpec(name="tasks", source=source, scale=scale, sockets=(hook,))
+    stores.apply(store, NetworkSpec(name="shop", processors=(processor,)))
+
+
+@pytest.mark.slow("releases")
+def test_operators_of_either_release_scale_what_the_other_has_stored(
+    team: Team, interpreter: subprocess.Popen[str]
+) -> None:
+    old = PreviousStore(interpreter, team.url("mixed_operator"))
+    apply_every_stored_form(team.owner)
+    present = team.owner.flows.processor("tasks", "shop").spec
+
+    def stored() -> str:
+        return team.owner.dump()["processor"][0]["spec"]
+
+    assert "policy_scale" not in stored()
+    assert PROJECT_PATH not in stored()
+    assert old("text(store.flows.processor('tasks', 'shop').spec)") == json.encode(present).decode()
+
+    scaled = "msgspec.structs.replace(p.spec, concurrency=2)"
+    old(
+        f"[store.flows.replace_spec(p, {scaled}) for p in [store.flows.processor('tasks', 'shop')]]"
+    )
+    assert "policy_scale" in stored()
+    assert PROJECT_PATH in stored()
+
+    with team.store("mixed_operator") as operator:
+        processor = operator.flows.processor("tasks", "shop")
+        assert processor.spec == structs.replace(present, concurrency=2)
+        operator.flows.replace_spec(processor, present)
+    assert team.owner.flows.processor("tasks", "shop").spec == present
+
+
+@pytest.mark.slow("releases")
+def test_either_release_replaces_the_address_of_a_webhook(store: Store, old: PreviousStore) -> None:
+    apply_every_stored_form(store)
+    socket = store.flows.socket("tasks.take", "shop")
+
+    address = store.flows.replace_address("shop", "tasks.take")
+    assert "replaced_webhook" not in store.dump()["socket"][0]["spec"]
+    served = old(f"text(store.flows.socket_with_address('{address}').spec)")
+    assert json.decode(served, type=SocketSpec) == socket.spec
+
+    address = old("store.flows.replace_address('shop', 'tasks.take')")
+    assert "replaced_webhook" in store.dump()["socket"][0]["spec"]
+    assert store.flows.socket_with_address(address).spec == socket.spec
 
 
 @pytest.mark.slow("releases")

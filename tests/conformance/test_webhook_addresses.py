@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from msgspec import json, structs
+from msgspec import structs
 
 from flowctl.base.config.settings import load
 from flowctl.errors import Denied, NotFound, Refused
@@ -14,7 +14,6 @@ from flowctl.model.networks.webhooks import PATH, Webhook
 from flowctl.services.calls import webhooks
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks, renaming, sockets, undo, webhook_addresses
-from flowctl.state.db.drivers import Mode
 from tests.servers.postgres import PostgresServer
 from tests.support import stores
 from tests.support.accounts import Team
@@ -69,21 +68,6 @@ def test_only_the_newest_address_is_served(control: Control) -> None:
     assert served(control, second) == ""
     undo.undo(control, control.store.journal.entries()[0].id)
     assert (served(control, first), served(control, second)) == ("", "tasks.take")
-
-
-def test_the_previous_release_finds_no_open_webhook_at_the_id(control: Control) -> None:
-    def stored_webhook() -> Webhook | None:
-        database = control.store._database
-        query = "SELECT spec FROM socket WHERE name = 'tasks.take'"
-        (text,) = database.run(lambda: database.execute(query).fetchone(), Mode.READ)
-        return json.decode(text, type=SocketSpec).webhook
-
-    assert stored_webhook() == Webhook()
-    replaced(control)
-    stores.apply(control.store, shop(priority="high"))
-    webhook = stored_webhook()
-    assert webhook is not None
-    assert webhook.secrets() == ("address-was-replaced-upgrade-this-server",)
 
 
 def test_senders_read_an_address_and_developers_replace_it(

@@ -165,7 +165,7 @@ SUBJECTS = {
         "flowctl/state/records/retention.py",
         "schedulerd/retention.py",
     ),
-    "previous release": ("flowctl/state/calls/previous_release.py",),
+    "former records": ("flowctl/state/calls/former_records.py",),
     "renaming of held work": (
         "flowctl/services/networks/renamed_queues.py",
         "flowctl/state/renames/renamed_links.py",

@@ -354,7 +354,6 @@ class ExecutorManager:
         else:
             self.pool.forks.record_ready(process, frame.head)
             process.memory.mark_loaded()
-            process.reads_short_calls = bool(frame.head.get("short_calls"))
             self.pool.record_ready(process, self._clock.monotonic())
             self._begin_meter(executor)
             self._callbacks.ready(frame.head)

@@ -61,8 +61,6 @@ class ExecutorProcess:
     """The `network_version` of the processor whose code and settings it has."""
     is_full = False
     """Whether frames wait until its socket has room."""
-    reads_short_calls = False
-    """Whether its READY offers ROUTE and SHORT_CALL."""
     blocked_at = ""
     blocked_until = 0.0
     """The line that last blocked its event loop, and until when that is reported."""

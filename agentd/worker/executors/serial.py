@@ -93,8 +93,7 @@ class SerialExecutor:
         self.calls.append(call)
         self._unpermitted += 1
 
-        is_special = call.parts or call.members or call.stream or message.due or message.traceparent
-        if is_special or not process.reads_short_calls:
+        if _needs_whole_head(call):
             process.send(Kind.CALL, call_head(call), call.input.body)
             return
 
@@ -272,3 +271,9 @@ class SerialExecutor:
         """Report the outcome of a dead process's running call; those behind it have not started."""
         self._return_last(len(self.calls) - 1)
         self._callbacks.ended([self._finish(outcome)])
+
+
+def _needs_whole_head(call: ActiveCall) -> bool:
+    """Return whether a call has more than ROUTE and SHORT_CALL can say."""
+    message = call.message
+    return bool(call.parts or call.members or call.stream or message.due or message.traceparent)

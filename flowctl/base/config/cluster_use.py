@@ -12,10 +12,7 @@ PARENT_IN_PRODUCTION = "FLOWCTL_PARENT_IN_PRODUCTION"
 """Repeats `PARENT_NETWORK` if that network is in production, although it is named like a copy."""
 
 OLD_SENDER_GUARD = ("FLOWCTL_PRODUCTION", "(a sender in an environment needs flowctl 0.8.0)")
-"""A variable of the tasks of copies, which this release ignores.
-
-Earlier releases would send to production. They reject this value instead, and print it.
-"""
+"""Workers of 0.9.0 set this variable in the tasks of copies; it must not make them production."""
 observers: list[Callable[[bool], None]] = []
 """Called by `note_use`; one that raises prevents the use."""
 local_flows: list[object] = []

@@ -241,7 +241,7 @@ class CallReport(Struct, frozen=True, kw_only=True):
     """The memory of an executor after one call, if `replace_after` keeps replacing them for it."""
     task_usage: tuple[TaskUsage, ...] | None = None
     executors: tuple[ExecutorReport, ...] | None = None
-    """Like `task_usage`, None if the worker or its agent is too old to report them."""
+    """Like `task_usage`, None in the stored reports of releases before 0.9.0."""
 
 
 class Worker(Record, frozen=True, kw_only=True):

@@ -2,9 +2,6 @@
 
 import re
 
-PREVIOUS = "0.9.0"
-"""The release whose processes may run beside those of this one."""
-
 
 def is_older(release: str, other: str) -> bool:
     """Return whether a release precedes another; an empty one is unknown, and does not.

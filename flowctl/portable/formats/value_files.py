@@ -23,7 +23,6 @@ from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.file_copies import CALL_FOLDER_SUFFIX
 from flowctl.portable.formats.numpy_scalars import is_numpy_number
 from flowctl.portable.formats.references import (
-    HAS_MARKS,  # noqa: F401 - the client of 0.6.0 imports it from here
     KEY,
     LARGE,
     MARK,

@@ -72,15 +72,13 @@ def shared_sockets(sockets: Iterable[tuple[str, str, str]]) -> dict[str, str]:
     return shared
 
 
-def receiver_of(
-    socket: str, sockets: Container[str], shared: Mapping[str, str] | None = None
-) -> str:
+def receiver_of(socket: str, sockets: Container[str], shared: Mapping[str, str] | None) -> str:
     """Return the one of `sockets` that receives a task; empty if there is none.
 
     That is the socket of the task, or else the one for other tasks. `shared` is the result of
-    `shared_sockets`; the client of 0.6.0 omits it.
+    `shared_sockets`.
 
-    >>> receiver_of("mail.shop-add", {"celery.shop-add", "mail.other-tasks"})
+    >>> receiver_of("mail.shop-add", {"celery.shop-add", "mail.other-tasks"}, {})
     'mail.other-tasks'
     """
     other = f"{socket.partition('.')[0]}.{OTHER_TASKS}"

@@ -77,16 +77,16 @@ class Handle(ABC, Generic[T_co]):
     async def arun_result(self, task: DeclaredTask[R], timeout: Timeout = None) -> R:
         """Return the same as `run_result`, from a thread."""
 
+    @abstractmethod
     def run_summary(self) -> RunSummary:
         """Return the status of its whole run, and how many of its parts are done.
 
         It does not wait, and its cost does not grow with the calls that have finished.
         """
-        raise _not_provided("run_summary")
 
+    @abstractmethod
     async def arun_summary(self) -> RunSummary:
         """Return the same as `run_summary`, without blocking the event loop."""
-        raise _not_provided("arun_summary")
 
     @abstractmethod
     def stream(self, timeout: Timeout = None, *, start: int = 0) -> Iterator[Any]:
@@ -147,12 +147,12 @@ class Handle(ABC, Generic[T_co]):
         """
 
     @property
+    @abstractmethod
     def dropped_sends(self) -> list[Any]:
         """The sends of its attempts that did not leave.
 
         Each has `attempt`, `count`, `is_exact` and `reason`.
         """
-        raise _not_provided("dropped_sends")
 
     @property
     @abstractmethod
@@ -210,8 +210,3 @@ class Handle(ABC, Generic[T_co]):
     @abstractmethod
     async def acancel(self, *, run: bool = False) -> bool:
         """Do the same as `cancel`, without blocking the event loop."""
-
-
-def _not_provided(name: str) -> RuntimeError:
-    """Return the error of a method that is not abstract, because older subclasses lack it."""
-    return RuntimeError(f"`{name}` needs flowctl 0.7.0 or later in this environment")

@@ -11,25 +11,21 @@ from msgspec.structs import replace
 
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import Refused, TimedOut
-from flowctl.model.cluster.releases import is_older
 from flowctl.model.cluster.rollouts import SCHEDULER, PlannedRollout, Rollout
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.limits import DECIDE_WITHIN, Canary
 from flowctl.model.states import ProcessorStatus
 from flowctl.planning.rollout_reports import sentence
-from flowctl.recipe.changes.diff import Changes, diff
+from flowctl.recipe.changes.diff import diff
 from flowctl.services.cluster.health import first_line
 from flowctl.services.control import Control
 from flowctl.services.networks.recipes import Plan
 lazy from flowctl.recipe.changes import canary_changes
 lazy from flowctl.services import waiting
-lazy from flowctl.services.cluster import fleet
 lazy from flowctl.services.networks import edited_files
 
 START_SECONDS = 10.0
 """How long `apply` waits for a canary to get its first runs."""
-_WHOLE_SINCE = "0.9.0"
-"""The first release whose verdicts concern the whole network."""
 USED = "another network uses {} as a processor, and would get the new code at once"
 _AT_ONCE = "to give the new version all runs at once, apply it with --canary 0"
 
@@ -63,7 +59,6 @@ def with_canary(
     reasons = [reason for name in deciding for reason in obstacles[name]]
     reasons += canary_changes.missing_parts(changes, target, two_sided)
     reasons += _obstacles(control, planned, changed)
-    reasons += _older_schedulers(control, changes, deferred)
     if reasons:
         return refused(planned, [*dict.fromkeys(reasons)])
 
@@ -106,15 +101,6 @@ def refused(planned: Plan, reasons: list[str]) -> Plan:
     more = f"; and {len(reasons) - 3} more" if len(reasons) > 3 else ""
     text = f"{planned.subject} cannot have a canary: {'; '.join(reasons[:3])}{more}"
     return replace(planned, canary=None).with_refusal(Refused(text, remedy=_AT_ONCE))
-
-
-def _older_schedulers(control: Control, changes: Changes, deferred: Changes) -> Iterator[str]:
-    """Yield the schedulers whose verdict would concern only the code and the added sockets."""
-    if deferred.is_empty and not (changes.of("processor", "add") or changes.of("plug")):
-        return
-    for scheduler in fleet.schedulers(control):
-        if scheduler.is_running and scheduler.release and is_older(scheduler.release, _WHOLE_SINCE):
-            yield f"a scheduler of {scheduler.release} runs, and could not end this rollout"
 
 
 def _obstacles(control: Control, planned: Plan, with_new_code: Collection[str]) -> Iterator[str]:

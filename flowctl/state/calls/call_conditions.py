@@ -24,7 +24,7 @@ from flowctl.state.db.traffic_tables import (
 )
 from flowctl.state.networks.name_changes import calls_under_all_names
 from flowctl.state.records.tags import calls_tagged
-lazy from flowctl.state.calls import previous_release
+lazy from flowctl.state.calls import former_records
 
 _COUNTS_ELSEWHERE = SQL(FAILS_WITH_STEP) | has_caught_failure()
 """The call has failed, but its step or its composition decides whether the run has."""
@@ -50,7 +50,7 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
 
     where += _ran_by(call_filter) + _own_work(call_filter)
     if parent := call_filter.parent:
-        relays = previous_release.relays_of(database, parent, *TERMINAL)
+        relays = former_records.relays_of(database, parent, *TERMINAL)
         # The first is the condition of the partial index of parents.
         where += [SQL("parent <> ''"), CallRow.parent.in_([parent, *relays])]
 
@@ -123,7 +123,7 @@ def _own_work(call_filter: CallFilter) -> list[Any]:
     if call_filter.all_records or call_filter.call_id:
         return []
     is_failed = call_filter.status == (CallStatus.FAILED,)
-    return [~NEEDS_NO_ATTENTION if is_failed else previous_release.NOT_RELAY]
+    return [~NEEDS_NO_ATTENTION if is_failed else former_records.NOT_RELAY]
 
 
 def _is_retried() -> Any:

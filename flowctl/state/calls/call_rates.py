@@ -10,7 +10,7 @@ from flowctl.model.calls.call_queries import InputRate
 from flowctl.model.calls.values import JSON
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.call_conditions import OWN_STATUS
-from flowctl.state.calls.previous_release import NOT_RELAY
+from flowctl.state.calls.former_records import NOT_RELAY
 from flowctl.state.db.database import Repository, reading
 from flowctl.state.db.fields import micros, moment
 from flowctl.state.db.traffic_tables import (

@@ -31,8 +31,8 @@ from flowctl.portable.formats.references import MARK
 from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE, conditions_of
 from flowctl.state.calls.call_deletion import CallDeletion
 from flowctl.state.calls.call_rows import LISTED_FIELDS, list_calls, listed_call
+from flowctl.state.calls.former_records import NOT_RELAY
 from flowctl.state.calls.long_runs import LongRun, find_long
-from flowctl.state.calls.previous_release import NOT_RELAY
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, snapshot
 from flowctl.state.db.fields import moment
@@ -45,7 +45,7 @@ from flowctl.state.db.traffic_tables import (
     ResultRow,
 )
 from flowctl.state.records.retention import awaits_dropped_steps, expired_calls
-lazy from flowctl.state.calls import previous_release
+lazy from flowctl.state.calls import former_records
 
 _NEVER = 2**62
 """Greater than every timestamp."""
@@ -96,7 +96,7 @@ class Calls(Repository):
         call = Call(**dict(zip(names, rows[0], strict=True)))
         if call.is_relay and (tasks := read(CallRow.id == call.parent)):
             call = Call(**dict(zip(names, tasks[0], strict=True)))
-        return previous_release.present_call(call, self.find)
+        return former_records.present_call(call, self.find)
 
     @snapshot
     def page(self, filter: CallFilter) -> tuple[list[Call], int]:  # noqa: A002
@@ -283,7 +283,7 @@ class Calls(Repository):
     @reading
     def find_steps(self, calls: Sequence[Call]) -> list[Call]:
         """Return those of these calls that are steps, each with its position."""
-        placed = previous_release.with_positions(calls, self.find)
+        placed = former_records.with_positions(calls, self.find)
         return [call for call in placed if call.canvas and has_socket(call.socket)]
 
     @reading
@@ -348,7 +348,7 @@ class Calls(Repository):
     @reading
     def run(self, run_id: str) -> list[Call]:
         """Return the calls of a run, oldest first."""
-        return previous_release.present_calls(list_calls(self.database, CallRow.run_id == run_id))
+        return former_records.present_calls(list_calls(self.database, CallRow.run_id == run_id))
 
     @reading
     def with_status(self, run_id: str, statuses: Sequence[CallStatus]) -> list[Call]:
@@ -359,7 +359,7 @@ class Calls(Repository):
     @reading
     def of_runs(self, run_ids: Sequence[str]) -> list[Call]:
         """Return the calls of some runs, oldest first."""
-        return previous_release.present_calls(
+        return former_records.present_calls(
             list_calls(self.database, CallRow.run_id.in_(list(run_ids)))
         )
 

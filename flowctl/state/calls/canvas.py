@@ -73,7 +73,7 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import delete, select, update
 from flowctl.state.db.traffic_tables import CallRow
-lazy from flowctl.state.calls import previous_release, returning_steps
+lazy from flowctl.state.calls import former_records, returning_steps
 
 KEEP_ROW = "ON CONFLICT (id) DO NOTHING"
 _FINAL_FAILURES = (REJECTED, BY_USER.type)
@@ -219,7 +219,7 @@ class Canvases:
 
     def end_stalled(self, id_: CallId) -> None:
         """End the parts of a canvas in which no step is left; the outbox gets their messages."""
-        self._follow(previous_release.unchecked_failures(self.rows, id_), PROGRESS)
+        self._follow(former_records.unchecked_failures(self.rows, id_), PROGRESS)
 
     def _follow(
         self, changes: CanvasChanges, on_conflict: str

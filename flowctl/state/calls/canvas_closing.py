@@ -32,7 +32,7 @@ from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.rows import bump_revision, select
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks.call_ends import record_cancelled
-lazy from flowctl.state.calls import previous_release, returning_steps
+lazy from flowctl.state.calls import former_records, returning_steps
 
 ENDED_BY_BRANCH = Failure(
     type=BY_USER.type, message="another branch of its composition has failed or was cancelled"
@@ -242,7 +242,7 @@ def _inner_canvases(rows: CanvasRows, id_: CallId, part: Path) -> dict[CallId, P
     prefix = Pointer(id_, part).text()
     is_inner = CanvasRow.outer_step >= prefix, CanvasRow.outer_step < f"{prefix}~"
     texts = dict(select(rows.database, [CanvasRow.id, CanvasRow.outer_step], *is_inner))
-    texts |= previous_release.inner_canvases(rows, id_, part)
+    texts |= former_records.inner_canvases(rows, id_, part)
     pointers = {inner: read_pointer(text) for inner, text in texts.items()}
     return {
         inner: pointer.path

@@ -27,7 +27,7 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.rows import delete, select, update
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks.call_ends import record_reopened
-lazy from flowctl.state.calls import previous_release
+lazy from flowctl.state.calls import former_records
 
 
 class CanvasFailures:
@@ -178,7 +178,7 @@ def reports_of(database: Database, canvas: Canvas, status: CallStatus) -> list[C
     if not canvas.exit:
         return []
     if canvas.is_returned:
-        return previous_release.relays_of(database, canvas.id, status)
+        return former_records.relays_of(database, canvas.id, status)
     where = [SQL("parent <> ''"), CallRow.parent == canvas.id, CallRow.status == status]
     rows = select(database, [CallRow.id, CallRow.socket], *where)
     named = [id_ for id_, socket in rows if has_short_name(socket, COMPLETE)]

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from flowctl.model.ids import CallId, RunId
-from flowctl.state.calls.previous_release import PreviousRuns
+from flowctl.state.calls.former_records import PreviousRuns
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database
 

@@ -36,7 +36,7 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import select, write_events
 from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow
 from flowctl.state.networks.call_ends import record_cancelled, record_reopened
-lazy from flowctl.state.calls import outbox, previous_release
+lazy from flowctl.state.calls import former_records, outbox
 
 _AWAITED = f"SELECT object, at FROM event WHERE object = {{0}} AND action = '{AWAITED}'"
 
@@ -217,7 +217,7 @@ class RetriedCalls(Repository):
         ids = [call.id for call in calls if call.status is CallStatus.FAILED]
         query = "SELECT id FROM canvas WHERE id = {0} AND failed"
         failed = [id_ for (id_,) in look_up(self.database, query, [(id_,) for id_ in ids])]
-        return previous_release.relayed_failures(calls) | {id_: id_ for id_ in failed}
+        return former_records.relayed_failures(calls) | {id_: id_ for id_ in failed}
 
     @reading
     def find_omitted(self, steps: Sequence[Call]) -> set[CallId]:
@@ -225,7 +225,7 @@ class RetriedCalls(Repository):
         pointers = {step.id: read_pointer(step.canvas) for step in steps}
         omitted = {id_ for id_, pointer in pointers.items() if pointer and pointer.keep}
         others = sorted(pointers.keys() - omitted)
-        return omitted | previous_release.omitted_steps(CanvasRows(self.database), others)
+        return omitted | former_records.omitted_steps(CanvasRows(self.database), others)
 
     @reading
     def find_reports(

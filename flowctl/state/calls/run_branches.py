@@ -25,7 +25,7 @@ from flowctl.state.db.traffic_tables import (
     CallRow,
     QueuedCallRow,
 )
-lazy from flowctl.state.calls import previous_release
+lazy from flowctl.state.calls import former_records
 
 _OF_RUN = "SELECT id FROM call WHERE run_id = {0} LIMIT {1}"
 _UNFINISHED = f"SELECT id FROM call WHERE run_id = {{0}} AND {IS_UNFINISHED} AND "
@@ -73,7 +73,7 @@ class RunBranches(Repository):
     @staticmethod
     def present(calls: Sequence[Call]) -> list[Call]:
         """Return records of one run as `Calls.run` does, given as they are stored."""
-        return previous_release.present_calls(calls)
+        return former_records.present_calls(calls)
 
     @reading
     def some(self, run_id: str, limit: int) -> list[CallId]:
@@ -155,7 +155,7 @@ class RunBranches(Repository):
         query = call.select(
             fn.MIN(call.id), fn.COUNT(SQL("*")), fn.SUM(call.duration), longest_wait
         )
-        query = query.where(call.run_id == run_id, previous_release.NOT_RELAY).group_by(*keys)
+        query = query.where(call.run_id == run_id, former_records.NOT_RELAY).group_by(*keys)
 
         return {
             id_: AlikeCalls(number, seconds, None if wait is None else max(0.0, wait / 1e6))

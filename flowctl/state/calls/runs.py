@@ -28,8 +28,8 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.stored_schedules import id_in
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls.dropped import find_cancelled_scopes, runs_before
+from flowctl.state.calls.former_records import PreviousRuns
 from flowctl.state.calls.kept_places import failed_before
-from flowctl.state.calls.previous_release import PreviousRuns
 from flowctl.state.db.bulk_sql import Row, delete_keys, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
 from flowctl.state.db.traffic_tables import (

@@ -39,7 +39,7 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import load
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks.collectors import read_collectors
-lazy from flowctl.state.calls import previous_release
+lazy from flowctl.state.calls import former_records
 lazy from flowctl.state.networks import network_links
 
 _LEFT_QUEUE = (PURGED, LOST_START.type, *BROKER_REASONS)
@@ -157,8 +157,8 @@ class UnrunCalls(Repository):
 
     @reading
     def stalled_canvases(self) -> list[CallId]:
-        """See `previous_release.stalled_canvases`."""
-        return previous_release.stalled_canvases(self.database)
+        """See `former_records.stalled_canvases`."""
+        return former_records.stalled_canvases(self.database)
 
     @writing
     def end_stalled(self, canvas: CallId) -> None:

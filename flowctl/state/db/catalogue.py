@@ -500,8 +500,6 @@ AGENT = Declaration(
             " version, status)",
             "scheduler": "UPDATE (status)",
         },
-        # Senders of 0.6.0 that opened before the migration read this, and three more tables.
-        callers=Callers(privileges="SELECT (version, status, heartbeat_at)"),
     ),
     renaming=_OF_CLUSTER,
     deletion=_OF_CLUSTER,
@@ -1256,7 +1254,6 @@ LEASE = Declaration(
     rights=Rights(
         rows=if_limited("name = 'leader'"),
         writes={"scheduler": _ALL},
-        callers=Callers(privileges="SELECT (name, holder, expires_at)"),
     ),
     renaming=_OF_CLUSTER,
     deletion=_OF_CLUSTER,
@@ -1270,7 +1267,6 @@ SCHEDULER = Declaration(
     network=NoNetwork(),
     rights=Rights(
         writes={"scheduler": _ALL, "operate everywhere": "DELETE"},
-        callers=Callers(privileges="SELECT (holder)"),
     ),
     renaming=_OF_CLUSTER,
     deletion=_OF_CLUSTER,
@@ -1314,7 +1310,6 @@ WORKER_REPORT = Declaration(
     rights=Rights(
         writes={"agent": _ALL},
         checks=if_limited(_OF_WORKER),
-        callers=Callers(privileges="SELECT (expires_at, release_expires_at)"),
     ),
     scope=Unfiltered("A cancellation waits for the workers of all networks."),
     renaming=_WRITTEN_BY_WORKER,

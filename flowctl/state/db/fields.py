@@ -10,9 +10,8 @@ from msgspec.structs import replace
 from peewee import BigIntegerField, BlobField, TextField
 
 from flowctl.base import decoding
-from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, SourceKind
+from flowctl.model.networks.flow import SourceKind
 from flowctl.model.networks.limits import Scale
-from flowctl.model.networks.webhooks import Scheme, Webhook
 from flowctl.state.db.stored_forms import EPOCH, micros, moment, read_json, with_present_webhook
 
 __all__ = [
@@ -31,7 +30,7 @@ __all__ = [
 ]
 
 PROJECT_PATH = "~project (upgrade this agent) "
-"""No path of a recipe begins with a tilde."""
+"""Begins the path of a project as 0.9.0 stores it. No path of a recipe begins with a tilde."""
 
 
 def encode(value: object) -> str:
@@ -128,21 +127,11 @@ class _PolicyScale(msgspec.Struct):
 
 
 class ProcessorSpecColumn(JsonColumn):
-    """A processor, in the stored form that all releases share.
+    """A processor; also reads the forms that releases up to 0.9.0 write.
 
-    Daemons of earlier releases must still decode the row. So a project is stored as a source with a
-    `path` that does not exist, whose text tells the user to upgrade. A `scale` with a policy has
-    another key, which they ignore.
+    These store a project as a source with a `path` that begins with `PROJECT_PATH`, and a `scale`
+    with a policy under the key `policy_scale`.
     """
-
-    def db_value(self, value: Any) -> Any:
-        """Return the stored value."""
-        if isinstance(value, ProcessorSpec) and (source := value.source).kind is SourceKind.PROJECT:
-            path = f"{PROJECT_PATH}{source.snapshot}/{source.path}"
-            value = replace(value, source=replace(source, kind=SourceKind.PATH, path=path))
-        if isinstance(value, ProcessorSpec) and value.scale and value.scale.has_policy:
-            value = msgspec.to_builtins(value) | {"scale": None, "policy_scale": value.scale}
-        return super().db_value(value)
 
     def python_value(self, value: Any) -> Any:
         """Return the processor."""
@@ -160,22 +149,11 @@ class ProcessorSpecColumn(JsonColumn):
 
 
 class SocketSpecColumn(JsonColumn):
-    """A socket; a webhook whose address was replaced is stored under another key.
+    """A socket; also reads the form that releases up to 0.9.0 write.
 
-    An HTTP API of 0.6.0 serves each webhook at the ID of its socket. In place of a replaced one it
-    finds a webhook that needs a secret which does not exist, so it refuses all deliveries and
-    reports the name of that secret.
-
-    An ordinary write stores the plain form; `webhook_addresses.assign` then restores this one.
+    These store a webhook whose address was replaced under the key `replaced_webhook`, and a
+    placeholder under the key `webhook`.
     """
-
-    @staticmethod
-    def with_replaced_address(spec: SocketSpec) -> str:
-        """Return the stored form of a webhook whose address was replaced."""
-        closed = Webhook(signature=Scheme.GITHUB, secret="address-was-replaced-upgrade-this-server")
-        return encode(
-            msgspec.to_builtins(spec) | {"webhook": closed, "replaced_webhook": spec.webhook}
-        )
 
     def python_value(self, value: Any) -> Any:
         """Return the socket."""

@@ -574,8 +574,6 @@ class WorkerReportRow(Table):
     expires_at = TimeColumn()
     plugs_checksum = BigIntegerField(null=True)
     release = TextField(default="")
-    release_expires_at = TimeColumn(default=0)
-    """Unused; workers of 0.8.0 still write it."""
 
     class Meta:
         primary_key = CompositeKey("network", "deployment")

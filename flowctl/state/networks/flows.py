@@ -172,7 +172,7 @@ class Flows(Repository):
             raise Refused(f"{name} is not a webhook", remedy="set the option `webhook` of the task")
         bump_revision(self.database, network)
         record(self.database, "socket", name, "updated", "address", network)
-        return webhook_addresses.replace(self.database, socket.id, socket.spec)
+        return webhook_addresses.replace(self.database, socket.id)
 
     @reading
     def has_deleted_records(self, name: str) -> bool:

@@ -7,10 +7,8 @@ through a deletion that is undone.
 from secrets import token_hex
 from typing import Any
 
-from flowctl.model.networks.flow import SocketSpec
 from flowctl.state.db.database import Database
-from flowctl.state.db.fields import SocketSpecColumn
-from flowctl.state.db.rows import delete, insert, select, update, within
+from flowctl.state.db.rows import delete, insert, select, within
 from flowctl.state.db.tables import SocketRow, WebhookAddressRow
 
 
@@ -28,18 +26,15 @@ def socket_id(database: Database, address: str) -> str:
 
 def assign(database: Database, network: str) -> None:
     """Give new webhooks an address; call it after sockets were written."""
-    is_replaced = _rows(database, network, WebhookAddressRow.is_replaced)
-    for id_, spec in _webhooks(database, network).items():
-        if id_ not in is_replaced:
+    with_address = _rows(database, network, WebhookAddressRow.socket_id)
+    for id_ in _webhooks(database, network):
+        if id_ not in with_address:
             _add(database, id_, is_replaced=False)
-        elif is_replaced[id_]:
-            _mark_replaced(database, id_, spec)
 
 
-def replace(database: Database, id_: str, spec: SocketSpec) -> str:
+def replace(database: Database, id_: str) -> str:
     """Give a webhook another address, and return it."""
     delete(database, WebhookAddressRow, WebhookAddressRow.socket_id == id_)
-    _mark_replaced(database, id_, spec)
     return _add(database, id_, is_replaced=True)
 
 
@@ -50,14 +45,9 @@ def _add(database: Database, id_: str, *, is_replaced: bool) -> str:
     return address
 
 
-def _mark_replaced(database: Database, id_: str, spec: SocketSpec) -> None:
-    stored = SocketSpecColumn.with_replaced_address(spec)
-    update(database, SocketRow, [SocketRow.id == id_], spec=stored)
-
-
-def _webhooks(database: Database, network: str) -> dict[str, SocketSpec]:
+def _webhooks(database: Database, network: str) -> list[str]:
     rows = select(database, [SocketRow.id, SocketRow.spec], *within(SocketRow, network=network))
-    return {id_: spec for id_, spec in rows if spec.webhook}
+    return [id_ for id_, spec in rows if spec.webhook]
 
 
 def _rows(database: Database, network: str, column: Any) -> dict[str, Any]:

@@ -96,7 +96,7 @@ class SteppedProcess(ExecutorProcess):
         """The frames that each running call has yet to send, with their times."""
         self._answers: dict[int, Head] = {}
         self._is_stopping = self._has_exited = False
-        ready = {"tasks": source.describe(setup["tasks"]), "short_calls": True}
+        ready = {"tasks": source.describe(setup["tasks"])}
         self._sent: list[Frame] = []
         self._running.append(deque([(0.0, Frame(Kind.READY, _as_json(ready), b""))]))
         self._thread: Thread = host.threads.start(self._worker, self._step, is_punctual=True)

@@ -15,9 +15,9 @@ from flowctl import Flow
 from flowctl.api.access import Limits
 from flowctl.api.application import application
 from flowctl.base import exit_codes
-from flowctl.base.config.contexts import is_true
+from flowctl.base.config.cluster_use import OLD_SENDER_GUARD
 from flowctl.base.config.settings import load
-from flowctl.errors import Conflict, Misconfigured, NotFound, Refused
+from flowctl.errors import Conflict, NotFound, Refused
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.control import open_control
 from flowctl.services.networks import environment_removal
@@ -194,12 +194,11 @@ def test_daemons_and_their_tasks_do_not_inherit_an_environment() -> None:
     assert load(of_shell | of_environment("shop", "")).environment_name == ""
 
 
-def test_only_earlier_releases_reject_the_variables_of_a_copy() -> None:
-    variables = of_environment("shop--staging", "staging")
+@pytest.mark.parametrize("of_previous_worker", [{}, dict([OLD_SENDER_GUARD])])
+def test_the_variables_of_a_copy_select_its_environment(of_previous_worker: dict[str, str]) -> None:
+    variables = of_environment("shop--staging", "staging") | of_previous_worker
     settings = load(variables | {"FLOWCTL_HOME": "/nowhere"})
     assert (settings.environment_name, settings.production) == ("staging", False)
-    with pytest.raises(Misconfigured, match=r"needs flowctl 0\.8\.0"):
-        is_true(variables["FLOWCTL_PRODUCTION"], "")  # as 0.7.0 reads it
 
 
 def test_apps_are_listed_with_the_status_of_their_processors(shell: Shell) -> None:

@@ -257,9 +257,6 @@ def test_keys_that_a_policy_would_ignore_are_refused(control, scale, message):
     assert [problem.message for problem in caught.value.problems] == [message]
 
 
-def test_a_policy_is_stored_where_the_previous_release_reads_it(control, declare):
+def test_a_policy_is_stored_with_its_scale(control, declare):
     declare(parse={"scale": Scale(max=3, policy="cpu")})
-    database = control.store.scheduling.database
-    (stored,) = database.execute("SELECT spec FROM processor").fetchone()
-    assert '"scale":null' in stored
     assert control.store.flows.processor("parse", "shop").spec.scale == Scale(max=3, policy="cpu")

@@ -15,7 +15,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from flowctl.broker.rabbit.arguments import DELAY, DUE, LOST, NETWORK, PROBE, socket_exchange
+from flowctl.broker.rabbit.arguments import DUE, LOST, NETWORK, PROBE, socket_exchange
 from flowctl.model.addresses import Address, QueueName, queue_at
 from flowctl.model.cluster.access import LIMITED, Account, Right, Role
 
@@ -27,8 +27,8 @@ _DEFAULT = r"amq\.default$"
 """The name of the default exchange in patterns."""
 _OWN = (rf"{_ANY}\.", r"flowctl\.")
 """The beginnings of all names that flowctl gives."""
-_DELAYS = (rf"{re.escape(DUE)}$", rf"{re.escape(LOST)}$", re.escape(DELAY))
-"""What workers of earlier releases declare at their first retry."""
+_DUE_ROUTE = (rf"{re.escape(DUE)}$", rf"{re.escape(LOST)}$")
+"""What each connection may declare, for messages that earlier releases have delayed."""
 _WORKING = frozenset({Role.AGENT, Role.SCHEDULER})
 """Roles of programs that read and write all queues."""
 
@@ -45,7 +45,7 @@ class Permissions(Struct, frozen=True, kw_only=True):
 def permissions_of(account: Account) -> Permissions:
     """Return the permissions that an account needs, and no others."""
     if account.role in _WORKING:
-        declared = _OWN if account.role is Role.SCHEDULER else _DELAYS
+        declared = _OWN if account.role is Role.SCHEDULER else _DUE_ROUTE
         return Permissions(
             configure=_pattern(*declared), write=_pattern(*_OWN, _DEFAULT), read=_pattern(*_OWN)
         )

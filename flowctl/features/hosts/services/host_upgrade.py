@@ -27,7 +27,6 @@ from flowctl.features.hosts.services.host_install import HostOutcome, Report, Wh
 from flowctl.features.hosts.services.ssh import Shell
 from flowctl.features.hosts.services.worker_replacement import replace_workers
 from flowctl.model.cluster.fleet import Agent
-from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.states import GONE, STARTED, AgentStatus, Desired
 from flowctl.services.control import Control
 lazy from flowctl.features.hosts.rules import host_install as plans
@@ -156,19 +155,14 @@ class Upgrade:
             )
             return
 
-        agents = self._control.store.fleet.agents()
-        others = [
-            agent.name
-            for agent in agents
-            if agent.version != __version__ and agent.status not in GONE
+        agents = [
+            agent for agent in self._control.store.fleet.agents() if agent.version != __version__
         ]
-        if others:
-            self._report(_CLUSTER, f"agents that still run another release: {first_of(others)}")
+        if running := [agent.name for agent in agents if agent.status not in GONE]:
+            self._report(_CLUSTER, f"agents that still run another release: {first_of(running)}")
 
-        if gone := [
-            agent.name for agent in agents if agent.version == PREVIOUS and agent.status in GONE
-        ]:
-            self._report(_CLUSTER, f"agents of {PREVIOUS} that may return: {first_of(gone)}")
+        if gone := [agent.name for agent in agents if agent.status in GONE]:
+            self._report(_CLUSTER, f"agents of another release that may return: {first_of(gone)}")
             self._report(_CLUSTER, f"try: upgrade them, or flowctl agent rm {gone[0]}")
 
     def _prepare(self, host: HostAddress, schema: int) -> HostOutcome:

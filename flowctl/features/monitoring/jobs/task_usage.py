@@ -37,7 +37,7 @@ class CpuCounter:
             return []
 
         seconds = defaultdict[tuple[str, str], float](float)
-        for worker, task, is_partial in _reported(workers):
+        for worker, task in _reported(workers):
             last = before.get(_process(worker), {}).get(task.socket)
             if last is None or last.cpu_seconds > task.cpu_seconds:
                 last = TaskUsage(socket=task.socket)
@@ -46,7 +46,7 @@ class CpuCounter:
             estimated = task.estimated_cpu_seconds - last.estimated_cpu_seconds
             queue = queue_of(worker.network, task.socket)
             seconds[queue, CPU] += used
-            seconds[queue, ESTIMATED_CPU] += used if is_partial else estimated
+            seconds[queue, ESTIMATED_CPU] += estimated
 
         return [
             Sample(at=now, kind="queue", object=queue, metric=metric, value=round(value, 3))
@@ -105,20 +105,15 @@ def memory_peaks(fleet: Fleet) -> dict[tuple[str, str, str], float]:
     workers = [worker for worker in fleet.workers if worker.agent in agents]
 
     peaks: dict[tuple[str, str, str], float] = {}
-    for worker, task, is_partial in _reported(workers):
-        metric = ESTIMATED_PEAK if task.is_memory_estimated or is_partial else PEAK
+    for worker, task in _reported(workers):
+        metric = ESTIMATED_PEAK if task.is_memory_estimated else PEAK
         series = "queue", queue_of(worker.network, task.socket), metric
         peaks[series] = max(peaks.get(series, 0), task.peak_memory)
     return peaks
 
 
-def _reported(workers: Sequence[Worker]) -> Iterator[tuple[Worker, TaskUsage, bool]]:
-    """Yield each task of each worker, and whether another worker is too old to measure it."""
-    unmeasured = {
-        (worker.network, worker.processor)
-        for worker in workers
-        if worker.call_report and worker.call_report.task_usage is None
-    }
+def _reported(workers: Sequence[Worker]) -> Iterator[tuple[Worker, TaskUsage]]:
+    """Yield each task of each worker."""
     for worker in workers:
         for task in (worker.call_report and worker.call_report.task_usage) or ():
-            yield worker, task, (worker.network, worker.processor) in unmeasured
+            yield worker, task

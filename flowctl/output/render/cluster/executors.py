@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from flowctl.base.text.formatting import NOTHING, duration, first_of, size
+from flowctl.base.text.formatting import NOTHING, duration, size
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.fleet import ExecutorReport, Worker
 from flowctl.output.render.basics.table import Field, Table, build, short
@@ -62,11 +62,5 @@ def executors(workers: Iterable[Worker], now: datetime, *, with_apps: bool = Fal
     rows = [_Row(worker, one) for worker, report in reports for one in report.executors or ()]
     rows.sort(key=lambda row: (not row.executor.started_at, row.executor.started_at or now))
 
-    older = [worker.name for worker, report in reports if report.executors is None]
-    footer = (
-        f"executors are not reported by the older release of {first_of(older)}" if older else ""
-    )
     fields = _OF_HOST if with_apps else EXECUTORS
-    return build(
-        "executors", fields, rows, now, name=lambda row: str(row.executor.pid), footer=footer
-    )
+    return build("executors", fields, rows, now, name=lambda row: str(row.executor.pid))

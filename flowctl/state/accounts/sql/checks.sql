@@ -206,7 +206,7 @@ LANGUAGE sql IMMUTABLE AS $$
             || COALESCE(NULLIF(spec -> 'policy_scale', 'null'), spec -> 'scale', 'null'))
         -- Earlier releases stored sources without some keys.
         || jsonb_build_object('source', ('@defaults'::jsonb -> 'source') || (spec -> 'source')
-            -- A row has a project in another form than a difference has.
+            -- A row of 0.9.0 has a project in another form.
             || CASE spec #>> '{source,kind}' WHEN 'project' THEN jsonb_build_object('kind', 'path',
                 'path', concat('@project', spec #>> '{source,snapshot}', '/',
                     spec #>> '{source,path}')) ELSE '{}' END)

@@ -12,7 +12,7 @@ from agentd.execution.frames import Kind, pack
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.commits import Commit
-from agentd.worker.executors import process
+from agentd.worker.executors import process, serial
 from agentd.worker.executors.executor_manager import COLLECT_SECONDS, MAX_COLLECTED, EndedCalls
 from agentd.worker.intake.pace import MeanDuration
 from flowctl.model.calls.inputs import ARGUMENTS
@@ -77,12 +77,13 @@ def mixed_calls() -> list[ActiveCall]:
     ]
 
 
-def test_short_frames_mean_the_same_as_full_ones(stand: Stand, kinds: list[Kind]) -> None:
+def test_short_frames_mean_the_same_as_full_ones(
+    stand: Stand, kinds: list[Kind], monkeypatch: pytest.MonkeyPatch
+) -> None:
     short = stand.run(*mixed_calls())
     assert kinds[:3] == [Kind.ROUTE, Kind.SHORT_CALL, Kind.SHORT_CALL]
     kinds.clear()
-    (executor,) = stand.crew.pool
-    executor.process.reads_short_calls = False
+    monkeypatch.setattr(serial, "_needs_whole_head", lambda _call: True)
     assert stand.run(*mixed_calls()) == short
     assert set(kinds) == {Kind.CALL}
     assert short[1][1].items() >= {"call_id": "c2", "attempt": 3, "parent": "c1"}.items()

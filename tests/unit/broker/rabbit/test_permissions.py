@@ -76,8 +76,7 @@ def test_daemons_use_only_what_flowctl_declares() -> None:
     own = set(NAMES) - {"amq.default", *FOREIGN}
     used = {"write": own | {"amq.default"}, "read": own}
     assert permitted_names(Role.SCHEDULER) == {"configure": own, **used}
-    delays = {"flowctl.due", "flowctl.lost", "flowctl.delay.1024ms"}
-    assert permitted_names(Role.AGENT) == {"configure": delays, **used}
+    assert permitted_names(Role.AGENT) == {"configure": {"flowctl.due", "flowctl.lost"}, **used}
 
 
 def test_the_http_api_only_publishes_to_networks() -> None:

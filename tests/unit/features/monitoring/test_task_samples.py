@@ -23,13 +23,6 @@ def test_a_new_leader_a_missing_report_and_a_new_process_count_nothing_twice() -
     assert counted == [0, 3, 0, 1, 200]
 
 
-def test_the_time_is_an_estimate_beside_a_worker_of_an_older_release() -> None:
-    counter = CpuCounter()
-    counter.samples(NOON, [])
-    assert not total(counter.samples(NOON, [worker(1)])).is_cpu_estimated
-    assert total(counter.samples(NOON, [worker(2), worker(None, pid=2)])).is_cpu_estimated
-
-
 def test_an_ended_worker_and_a_new_leader_leave_a_gap_in_their_tasks(control: Control) -> None:
     stores.apply(control.store, stores.shop())
     sockets = control.store.flows.sockets("shop")

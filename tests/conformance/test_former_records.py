@@ -26,7 +26,7 @@ from flowctl.state.db.drivers import Mode
 from flowctl.state.db.rows import insert
 from flowctl.state.db.traffic_tables import FireRow, SchedulerRow
 from flowctl.state.schema import Schema
-from schedulerd.queues.previous_queues import DrainWatch
+from schedulerd.queues.former_queues import DrainWatch
 from tests.support.previous_release import RELEASE
 from tests.support.stores import NOON, apply, finished_commit, outgoing, processor, shop
 

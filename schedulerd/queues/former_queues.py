@@ -1,6 +1,6 @@
 """Notes when the messages of 0.6.0 have left their queues, so that no run awaits a lost one.
 
-`flowctl/state/calls/previous_release.py` explains this. A queue was drained at a time if it was
+`flowctl/state/calls/former_records.py` explains this. A queue was drained at a time if it was
 empty then and still is at the next check: meanwhile, workers have recorded what they had taken.
 """
 
