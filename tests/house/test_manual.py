@@ -1,4 +1,4 @@
-"""The pages of the manual are listed in its contents, and their links resolve."""
+"""The pages of the manual are listed in its contents, describe this release, and their links resolve."""
 
 import re
 from pathlib import Path
@@ -6,12 +6,14 @@ from pathlib import Path
 import pytest
 
 import flowctl
+from tests.released import table
 from tests.support import python_reference
 from tests.support.pages import DOCS, FENCE, PAGES, anchor, name
 
 MANUAL = [page for page in PAGES if DOCS in page.parents]
 LINK = re.compile(r"\]\(([^)#\s]*)(?:#([^)\s]+))?\)")
 HEADING = re.compile(r"^#+ (.*)$", re.MULTILINE)
+VERSION = re.compile(r"\d+(?:\.\d+)+")
 
 
 def anchors(page: Path) -> set[str]:
@@ -41,6 +43,16 @@ def test_every_link_leads_to_a_file_and_a_heading(page: Path) -> None:
     assert [
         (file, heading) for file, heading in targets if heading and heading not in known[file]
     ] == []
+
+
+def test_only_the_table_of_releases_names_an_earlier_release() -> None:
+    earlier = {row.version for row in table.ROWS} - {flowctl.__version__}
+    named = {
+        name(page): versions
+        for page in MANUAL
+        if (versions := earlier.intersection(VERSION.findall(page.read_text())))
+    }
+    assert named == {name(table.PAGE): earlier}, "the steps of an upgrade belong in CHANGELOG.md"
 
 
 @pytest.mark.slow
