@@ -32,7 +32,7 @@ def forward(value):
 )
 APPLICATION = """
 import sys
-from flowctl import Flow, __version__
+from flowctl import Flow
 
 def send_everything():
     # The key is the same each time.
@@ -43,7 +43,7 @@ def send_everything():
     assert tagged.id in {call.id for call in flow.find_calls({"order": 7})}
     assert flow.last.size("x" * 2_000_000, timeout=60) == 2_000_000
     assert flow.canvas("last.names | last.size")({"a": 1}, timeout=60) == 1
-    assert flow.first.forward("abcd", timeout=60) == [__version__, 4]
+    assert flow.first.forward("abcd", timeout=60) == [sys.argv[1], 4]
     flow.last.size.send("never", delay=3600).cancel()
 
 with Flow("senders") as flow:
@@ -86,7 +86,7 @@ def net(
 def application(net: Stage, previous: PreviousRelease) -> Iterator[Callable[[str], None]]:
     """Executes a statement in a process of the previous release, which keeps its connections."""
     with subprocess.Popen(
-        [*previous.python, "-c", APPLICATION],
+        [*previous.python, "-c", APPLICATION, PREVIOUS.version],
         env=previous.env(net.cluster.env), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
     ) as process:  # fmt: skip
 
@@ -144,7 +144,7 @@ def test_the_migration_admits_this_client_and_excludes_the_one_before_the_previo
 
     def start_application(release: PreviousRelease) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
-            [*release.python, "-c", APPLICATION], env=release.env(net.cluster.env),
+            [*release.python, "-c", APPLICATION, PREVIOUS.version], env=release.env(net.cluster.env),
             input="send_everything()", capture_output=True, text=True, check=False,
         )  # fmt: skip
 

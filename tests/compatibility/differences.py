@@ -3,6 +3,8 @@
 A difference changes an expectation instead of excusing a failure, so the rest of its test still runs.
 """
 
+import fnmatch
+import json
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Literal
@@ -72,6 +74,16 @@ def apply(folder: Path, differences: Iterable[Difference]) -> list[str]:
             assert edit.old in text, f"{edit.file} lacks {edit.old!r}"
             (folder / edit.file).write_text(text.replace(edit.old, edit.new))
 
+        for pattern in difference.removes:
+            _remove_names(folder / "tests/surface/released.json", pattern)
+
         omitted += difference.omits
 
     return [f"--deselect={name}" if "::" in name else f"--ignore={name}" for name in omitted]
+
+
+def _remove_names(file: Path, pattern: str) -> None:
+    listed = json.loads(file.read_text())
+    kept = {part: fnmatch.filterfalse(names, pattern) for part, names in listed.items()}
+    assert kept != listed, f"{file.name} lacks {pattern!r}"
+    file.write_text(json.dumps(kept))

@@ -80,6 +80,18 @@ def test_a_difference_must_find_its_text(tmp_path):
         differences.apply(tmp_path, listed)
 
 
+def test_removed_names_leave_the_list_of_the_release(tmp_path):
+    file = "tests/surface/released.json"
+    write(tmp_path, {file: json.dumps({"options": ["ls --old", "ls --new"]})})
+    listed = [Difference("internal", "why", removes=["* --old"])]
+
+    differences.apply(tmp_path, listed)
+    assert json.loads((tmp_path / file).read_text()) == {"options": ["ls --new"]}
+
+    with pytest.raises(AssertionError, match="lacks"):
+        differences.apply(tmp_path, listed)
+
+
 CHANGELOG = """# Changelog
 ## 2.0.0
 ### What you must do
