@@ -11,6 +11,7 @@ The cache has its parts in `venvs`, `checkouts`, `git`, `pythons`, `images` and 
 import hashlib
 import os
 import platform
+import re
 import shutil
 import sys
 from collections.abc import Callable, Collection, Mapping
@@ -34,7 +35,7 @@ from agentd.provisioning.allowed_sources import check_assignment
 from agentd.provisioning.builds import BuildLog, build_lock, staging_folder
 from agentd.provisioning.git_urls import passwords
 from agentd.provisioning.installation import add_child_hook, install_on_host
-from agentd.provisioning.interpreters import Interpreter
+from agentd.provisioning.interpreters import OLDEST_PYTHON, Interpreter
 from agentd.provisioning.mirrors import NO_REDIRECTS, git_settings
 from agentd.provisioning.packages import CodePackages, Packages
 from agentd.provisioning.sources import Code, fetch_code
@@ -225,6 +226,12 @@ def _existing(python: str, code: Code, cache: Path, log: BuildLog) -> BuiltEnvir
     if not (Path(python).is_file() and os.access(python, os.X_OK)):
         remedy = "correct `python`, or run the processor on another `host`"
         raise log.fail(f"this host has no interpreter {python}", remedy=remedy)
+
+    named = re.fullmatch(r"python(3)\.(\d+)", Path(python).resolve().name)
+    if named and (int(named[1]), int(named[2])) < OLDEST_PYTHON:
+        message = f"{python} is Python {named[1]}.{named[2]}, which is too old for functions"
+        raise log.fail(message, remedy="use Python 3.11 or newer")
+
     key = _digest(msgspec.json.encode((code.identity, python)))
     cache_use.record(cache, key, Parts("", code.checkout, code.mirror))
     log.write(f"ready: {_describe(code, python)}")

@@ -149,6 +149,14 @@ def prepare(
             )
         write_atomically(path, msgspec.json.encode(record), is_durable=False)
 
+    # Not with the start above: the record may be one of a release that accepted this version.
+    if not python and tuple(map(int, record.python.split("."))) < OLDEST_PYTHON:
+        raise log.fail(
+            f"the image {container.image} contains Python {record.python.rpartition('.')[0]}, "
+            "which is too old for functions",
+            remedy="use an image with Python 3.11 or newer",
+        )
+
     return Image(engine, image.id, image.shown, note, image.preload, record.python or "3")
 
 
@@ -316,12 +324,6 @@ def _check(
         raise log.fail(
             f"the entrypoint of {container.image} does not start Python",
             remedy='end the script with exec "$@"',
-        )
-    if (int(version[1]), int(version[2])) < OLDEST_PYTHON:
-        raise log.fail(
-            f"the image {container.image} contains Python {version[1]}.{version[2]}, "
-            "which is too old for functions",
-            remedy="use an image with Python 3.11 or newer",
         )
 
     return ".".join(version.groups())

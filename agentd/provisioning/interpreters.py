@@ -60,6 +60,11 @@ def _fits(interpreter: Interpreter, constraints: Sequence[str]) -> bool:
 
 
 def _missing(python: str, requires_python: str, known: Sequence[Interpreter]) -> BuildFailed:
+    if re.fullmatch(r"3\.\d+(\.\d+)?", python) and int(python.split(".")[1]) < OLDEST_PYTHON[1]:
+        return BuildFailed(
+            f"Python {python} is too old for functions", remedy="use Python 3.11 or newer"
+        )
+
     named = (python, requires_python and f"{requires_python} (requires-python)")
     versions = dict.fromkeys(interpreter.full_version for interpreter in sorted(known))
     example = re.search(r"3\.\d+", f"{python} {requires_python} 3.12")

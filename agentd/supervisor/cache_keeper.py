@@ -7,6 +7,7 @@ import shutil
 import threading
 from collections.abc import Callable, Sequence
 from math import inf
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -37,6 +38,12 @@ WAIT_FOR_BUILDS = 120.0
 _NO_SPACE = re.compile("No space left on device|Disk quota exceeded", re.IGNORECASE)
 
 
+def claims_file(settings: Settings, agent: str) -> Path:
+    """Return the file with the claims of an agent."""
+    agent_id = hashlib.sha256(f"{settings.paths.run} {agent}".encode()).hexdigest()[:24]
+    return cache_use.claims_file(settings.paths.cache, agent_id)
+
+
 class CacheKeeper:
     """Builds environments and removes unused ones; thread-safe."""
 
@@ -53,8 +60,7 @@ class CacheKeeper:
         self._report = report
         self._clock = clock
 
-        agent_id = hashlib.sha256(f"{settings.paths.run} {machine.agent}".encode()).hexdigest()[:24]
-        self._file = cache_use.claims_file(self._cache, agent_id)
+        self._file = claims_file(settings, machine.agent)
         earlier = cache_use.read_claims(self._file)
         if settings.paths.private_mark.exists():
             earlier.temporary_home = str(settings.paths.data)

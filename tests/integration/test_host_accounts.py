@@ -27,7 +27,7 @@ from flowctl.services.control import Control, open_control
 from tests.servers.postgres import PostgresServer
 from tests.support.accounts import OWNER, Team
 
-FACTS = HostFacts(python=(3, 11, 2), path="/opt/flowctl", hostname="h1.example.org", pip=True)
+FACTS = HostFacts(path="/opt/flowctl", hostname="h1.example.org")
 
 
 class Host:

@@ -1,7 +1,6 @@
 """Which schema versions an installed release can start on."""
 
 import shutil
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -36,7 +35,7 @@ def own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 def obstacle(release: Path, version: int) -> str:
     shell = Shell(["sh", "-c"], print)
-    return installed_schema.start_obstacle(shell, sys.executable, str(release), version)
+    return installed_schema.start_obstacle(shell, str(release), version)
 
 
 @pytest.mark.slow
@@ -46,16 +45,6 @@ def test_a_release_starts_until_a_migration_excludes_it(present: Path, own: Path
         (own / f"{added}.sql").write_text("SELECT 1;\n")
     assert obstacle(present, NOW + 1) == ""
     assert obstacle(present, NOW + 2) == f"migration {name} of the database excludes it"
-
-
-@pytest.mark.slow
-def test_migrations_that_an_upgrade_added_do_not_count(present: Path) -> None:
-    for number, name in schema.migrations():
-        if number > 14:
-            added = "-- Added by flowctl host upgrade; this release is older than this migration.\n"
-            (present / PACKAGES / MIGRATIONS / name).write_text(added)
-    assert obstacle(present, 39) == ""
-    assert obstacle(present, 40).startswith("migration 0040_")
 
 
 @pytest.mark.slow

@@ -169,7 +169,7 @@ def check_same_options(paths: Paths, agents: Sequence[str], slots: int) -> None:
 
 def _offer(slots: int) -> tuple[str, ...]:
     """Return the options for the slots of an agent; they are the last ones."""
-    return ("--cpus", str(slots)) if slots else ()
+    return ("--slots", str(slots)) if slots else ()
 
 
 def _running_and_missing(paths: Paths, *, detached: bool) -> tuple[list[Member], list[Member]]:

@@ -93,7 +93,12 @@ Scheduler = Annotated[
     ),
 ]
 Python = Annotated[
-    str, typer.Option("--python", help="Python interpreter on the host, 3.11 or newer.")
+    str,
+    typer.Option(
+        "--python",
+        help="Python interpreter on the host, 3.15 or newer (default: one that the host has, "
+        "else one that flowctl provides).",
+    ),
 ]
 
 
@@ -125,7 +130,7 @@ def install(
 
     labels = tuple(label) if label else None
     check_labels(labels or ())
-    requested = RequestedOptions(slots=slots, labels=labels, scheduler=scheduler)
+    requested = RequestedOptions(slots=slots, labels=labels, scheduler=scheduler, python=python)
     how = {"key": key, "path": path, "python": python}
 
     targets, servers_addresses = _find_hosts(ctx, hosts, servers or [], how)
@@ -261,7 +266,6 @@ def _install_hosts(
         _confirm(session, plan, installation, backups, facts, yes=yes, notes=notes)
 
         with progress:
-            installation.install_python()
             installation.run(control, progress.end)
             if backups:
                 backups.run(control)

@@ -38,10 +38,11 @@ def upgrade(
 ) -> None:
     """Upgrade to this version: migrate the database, and replace the daemons and then the workers of hosts.
 
-    No call is interrupted. If the command is, run it again. A host whose daemons do not work with
-    the new version returns to its earlier one, unless a migration excludes that, and the remaining
-    hosts keep theirs. An upgrade of all hosts also updates the settings of replicated servers, and
-    gives nightly backups to a cluster that has none.
+    No call is interrupted. If the command is, run it again. The environments of apps are built
+    first; if one fails, nothing is changed. A host whose daemons do not work with the new version
+    returns to its earlier one, unless a migration excludes that, and the remaining hosts keep
+    theirs. An upgrade of all hosts also updates the settings of replicated servers, and gives
+    nightly backups to a cluster that has none.
     """  # noqa: E501
     session = session_of(ctx)
     host_commands.check_outcome_columns(session)
@@ -64,8 +65,8 @@ def upgrade(
         _confirm(session, control, update, yes=yes)
         wheels = WheelSet(secret_keys=host_commands.secret_keys(session, control))
         with progress:
-            update.update_members()
-            outcomes = Upgrade(control, wheels, progress.report).run(targets, progress.end)
+            steps = Upgrade(control, wheels, progress.report)
+            outcomes = steps.run(targets, progress.end, begin=update.update_members)
             outcomes = update.set_up_backups(outcomes)
 
         outcomes = host_records.with_schedulers(control, outcomes)

@@ -13,13 +13,14 @@ from flowctl.base.clock import SystemClock
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, json_line
 from flowctl.cli.frame.session import read_stdin, session_of
+from flowctl.cli.frame.streams import write_stderr
 from flowctl.features.backup.services.nightly import BackupJob
 from flowctl.features.hosts.rules.host_install import HostConfig
 from flowctl.features.hosts.rules.nightly_backups import FOLDER
 from flowctl.features.hosts.services.host_logins import PasswordRequest
 lazy from flowctl.features.backup.services import nightly
 lazy from flowctl.features.hosts.rules import host_install
-lazy from flowctl.features.hosts.services import host_daemons, host_trial
+lazy from flowctl.features.hosts.services import app_check, host_daemons, host_trial
 lazy from flowctl.features.hosts.services.backups import backup_timer
 
 app = command_app(group=True)
@@ -37,6 +38,15 @@ def activate(
 def try_config() -> None:
     """Log in to the servers with the configuration that is on stdin."""
     emit(json_line(host_trial.try_config(host_install.request(read_stdin(), HostConfig))))
+
+
+@app.command(name="check")
+def check() -> None:
+    """Build the environments that the apps of this host need under this release."""
+    has_passed, output = app_check.run()
+    write_stderr(output)
+    if not has_passed:
+        raise typer.Exit(1)
 
 
 @app.command(name="look")

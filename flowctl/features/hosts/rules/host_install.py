@@ -4,6 +4,7 @@ Each release has a separate folder with a unique name in the installation folder
 release is built beside the old one while the old workers continue:
 
     /opt/flowctl/0.1.0-5f2c81aa-x7ab/   a venv; incomplete ones are never used
+    /opt/flowctl/python-3.15.1-0c9d41e7/  their Python, unless the host has a suitable one
     /opt/flowctl/current                the active release
     /opt/flowctl/order.json             URLs and options of its daemons, readable by
                                         administrators only
@@ -15,6 +16,7 @@ The name of a release consists of the version, a digest of its wheel, and a rand
 """
 
 import re
+import shlex
 from collections.abc import Callable, Collection, Iterator, Sequence
 from hashlib import sha256
 
@@ -26,9 +28,13 @@ from flowctl.base import decoding
 from flowctl.base.config import installed_cluster, url_files
 from flowctl.base.config.addresses import with_login
 from flowctl.errors import InvalidInput, Refused
+from flowctl.features.hosts.rules import python_build
 from flowctl.features.hosts.rules.nightly_backups import TIMER
 
-LEAST = (3, 11)
+LEAST = (3, 15)
+_LEAST = f"{LEAST[0]}.{LEAST[1]}"
+OWN_PYTHON = f"install Python {_LEAST} on the host as python{_LEAST}, or name it with --python"
+"""The remedy if a host cannot get the pinned build."""
 ROOT_PATH = "/opt/flowctl"
 USER_PATH = "~/.local/lib/flowctl"
 CURRENT = installed_cluster.CURRENT
@@ -39,7 +45,7 @@ CERTIFICATES = "certificates"
 PRIVATE = "client-"
 """The beginning of the names of certificate files that may contain a private key."""
 BUILT = "built"
-"""The last file that the folder of a new release gets."""
+"""The last file that the folder of a new release or of a Python gets."""
 VERSIONS = "versions.txt"
 """The versions of the dependencies with which this release was tested, in the package `flowctl`."""
 SCHEDULERS = 2
@@ -49,10 +55,9 @@ SECRET_KEYS = "secret.keys"
 EXTRAS = "api,postgres,s3,uv"
 """uv builds the environments of processors where Debian split `ensurepip` off."""
 
-PROBE = f"""
+_FACTS = f"""
 import glob, hashlib, importlib.util as u, json, os, re, socket, sys, urllib.parse
-path = os.path.expanduser(sys.argv[1] or ("{ROOT_PATH}" if os.geteuid() == 0 else "{USER_PATH}"))
-path = os.path.abspath(path)
+path = os.path.abspath(sys.argv[1])
 try:
     order = json.load(open(os.path.join(path, "{CONFIG_FILE}")))
     urls = [order.pop("state"), order.pop("broker")]
@@ -69,6 +74,7 @@ except (OSError, ValueError, KeyError):
     order = None
 current = os.path.realpath(os.path.join(path, "{CURRENT}"))
 built = glob.glob(os.path.join(glob.escape(path), "[0-9]*", "{BUILT}"))
+pythons = glob.glob(os.path.join(glob.escape(path), "{python_build.PREFIX}*", "{BUILT}"))
 def is_stale(release):
     python = os.path.realpath(os.path.join(release, "bin", "python"))
     name = os.path.basename(python)
@@ -81,16 +87,55 @@ except (OSError, ValueError, IndexError):
 releases = [current, *map(os.path.dirname, built)]
 print(json.dumps(dict(
     stale=[os.path.basename(release) for release in releases if is_stale(release)],
-    python=sys.version_info[:3], path=path, hostname=socket.gethostname(), order=order,
-    pip=bool(u.find_spec("ensurepip")), backup_time=backup_time,
+    python=sys.argv[2], is_suitable=bool(sys.argv[3]), pip=bool(u.find_spec("ensurepip")),
+    path=path, hostname=socket.gethostname(), machine=os.uname().machine, order=order,
+    backup_time=backup_time, pythons=[os.path.basename(os.path.dirname(file)) for file in pythons],
     release=os.path.basename(current) if os.path.isdir(current) else "",
     built=sorted(os.path.basename(os.path.dirname(file)) for file in built),
 )))
 """
 """Prints the `HostFacts`; its digest of the URLs must equal that of the function `cluster`.
 
-It runs on the python of the host, which may be an old version.
+It runs on any Python of the host, which may be an old version.
 """
+_IS_SUITABLE = f"""
+import json, os, sqlite3, ssl, sys, venv
+is_service = os.geteuid() == 0 and os.path.isdir("/run/systemd/system")
+is_hidden = os.path.realpath(sys.executable).startswith(("/root/", "/home/", "/run/user/"))
+is_final = sys.version_info.releaselevel == "final"
+sys.exit(sys.version_info < {LEAST} or not is_final or is_service and is_hidden)
+"""
+"""A minimal Python lacks these modules, and services cannot read home directories."""
+_NAMES = " ".join(f"python3.{minor}" for minor in range(LEAST[1], LEAST[1] + 5))
+
+PROBE = f"""
+case $1 in
+    "") if [ "$(id -u)" = 0 ]; then path={ROOT_PATH}; else path=$HOME{USER_PATH[1:]}; fi ;;
+    "~" | "~/"*) path=$HOME${{1#?}} ;;
+    /*) path=$1 ;;
+    *) path=$PWD/$1 ;;
+esac
+facts={shlex.quote(_FACTS)}
+for python in "$2" python3 {_NAMES}; do
+    if "$python" -c {shlex.quote(_IS_SUITABLE)} >/dev/null 2>&1; then
+        exec "$python" -c "$facts" "$path" "$python" yes
+    fi
+done
+for python in "$path/{CURRENT}/bin/python" "$path"/{python_build.PREFIX}*/bin/python3 "$2" python3
+do
+    if "$python" -c 'import json, sys; sys.exit(sys.version_info < (3, 6))' >/dev/null 2>&1; then
+        exec "$python" -c "$facts" "$path" "$python" ""
+    fi
+done
+if [ -e "$path/{CONFIG_FILE}" ]; then
+    echo "error: the Python of the installation in $path is gone" >&2
+    echo "try: install python3 on the host, then: flowctl host install HOST" >&2
+    exit 1
+fi
+printf '{{"path": "%s", "hostname": "%s", "machine": "%s"}}\\n' \\
+    "$(printf %s "${{path%/}}" | sed 's/["\\\\]/\\\\&/g')" "$(uname -n)" "$(uname -m)"
+"""
+"""Prints the `HostFacts`; it takes the folder and the preferred Python, and needs no Python."""
 
 LOGIN = f"""
 is() {{ if "$@"; then echo true; else echo false; fi; }}
@@ -109,11 +154,6 @@ printf '{{"hostname": "%s", "is_root": %s, "has_systemd": %s, "owns_folder": %s,
 """
 """Describes the login and its rights for an installation folder; the host may lack python."""
 
-_RUN_PIP = (
-    "import pkgutil, runpy, sys; pkgutil.ImpImporter = type('ImpImporter', (), {}); "
-    "sys.path.insert(0, sys.argv.pop(1)); runpy.run_module('pip', run_name='__main__')"
-)
-"""Runs the pip in a folder on Python 3.12 or later; Debian 12's names a removed class."""
 _RELEASE = re.compile(r"\d[\w.]*-[0-9a-f]{8}-\w{4}")
 
 
@@ -230,12 +270,19 @@ class Login(Struct, frozen=True, kw_only=True):
 class HostFacts(Struct, frozen=True, kw_only=True):
     """Facts about a host."""
 
-    python: tuple[int, int, int]
     path: str
     """Where flowctl is, or will be."""
     hostname: str
-    pip: bool
-    """Whether its python can create a venv with pip."""
+    machine: str = ""
+    """Its architecture."""
+    python: str = ""
+    """A Python for short scripts; empty if it has none."""
+    is_suitable: bool = False
+    """Whether that Python is one of the host on which flowctl can run."""
+    pip: bool = False
+    """Whether that Python can create a venv with pip."""
+    pythons: tuple[str, ...] = ()
+    """The folders of the pinned builds of Python that it has got."""
     release: str = ""
     """The name of the active release; empty if nothing is installed."""
     config: InstalledConfig | None = msgspec.field(default=None, name="order")
@@ -253,6 +300,7 @@ class RequestedOptions(Struct, frozen=True, kw_only=True):
     slots: int | None = None
     labels: tuple[str, ...] | None = None
     scheduler: bool | None = None
+    python: str | None = None
 
 
 class InstallStep(Struct, frozen=True, kw_only=True):
@@ -290,18 +338,30 @@ def request[T](content: bytes, kind: type[T]) -> T:
         raise InvalidInput("the request is incomplete", remedy="try again") from None
 
 
-def check_python(facts: HostFacts) -> None:
-    """Refuse a host with an unsupported python.
+def check_python(facts: HostFacts, named: str | None = None) -> None:
+    """Check that a host has a suitable Python or can get one; `named` is the user's choice.
 
     Raises:
-        Refused: it is too old.
+        Refused: it cannot, or the named one is not suitable.
     """
-    if facts.python < LEAST:
-        version = ".".join(map(str, facts.python))
+    if named and not (facts.is_suitable and facts.python == named):
         raise Refused(
-            f"its python3 is {version}, flowctl needs {LEAST[0]}.{LEAST[1]} or newer",
-            remedy="use another one: --python /usr/bin/python3.12",
+            f"--python {named}: it is not a complete Python {_LEAST} or newer that the daemons "
+            "can read",
+            remedy="name another one, or omit --python: flowctl then finds or provides one",
         )
+    if not facts.is_suitable and facts.machine not in python_build.PACKAGES:
+        raise Refused(
+            f"it has no Python {_LEAST}, and flowctl has no build for {facts.machine}",
+            remedy=OWN_PYTHON,
+        )
+
+
+def lacks_python(facts: HostFacts) -> bool:
+    """Return whether a host must get the pinned build of Python for a new release."""
+    if facts.is_suitable:
+        return False
+    return python_build.folder_name(python_build.PACKAGES[facts.machine]) not in facts.pythons
 
 
 def merge_config(
@@ -381,10 +441,10 @@ def build(
     Raises:
         Refused: pip is not available on either side.
     """
-    if not facts.pip and not pip:
+    if facts.is_suitable and not facts.pip and not pip:
         raise Refused(
-            "its python3 cannot make a venv with pip",
-            remedy="install it there: apt install python3-venv",
+            f"its {python} cannot make a venv with pip",
+            remedy=f"install it there: apt install python{_LEAST}-venv",
         )
 
     inner = f"{folder}/bin/python"
@@ -398,7 +458,7 @@ def build(
 
     installer: tuple[str, ...] = ("-m", "pip")
     if pip:
-        installer = ("-P", "-c", _RUN_PIP, tool) if facts.python >= (3, 12) else (f"{tool}/pip",)
+        installer = (f"{tool}/pip",)
         yield InstallStep(send=pip, to=f"{folder}/{pip}")
         yield InstallStep(run=(inner, "-m", "zipfile", "-e", f"{folder}/{pip}", tool))
 
@@ -424,7 +484,7 @@ def options(terms: DaemonOptions) -> tuple[str, ...]:
     """Return the command line options of an agent.
 
     >>> options(DaemonOptions(slots=2, labels=("gpu=yes",)))
-    ('--cpus', '2', '--label', 'gpu=yes')
+    ('--slots', '2', '--label', 'gpu=yes')
     """
-    slots = ("--cpus", str(terms.slots)) if terms.slots else ()
+    slots = ("--slots", str(terms.slots)) if terms.slots else ()
     return (*slots, *(word for label in terms.labels for word in ("--label", label)))

@@ -93,10 +93,11 @@ class ClusterUpdate:
 
     def plan(self) -> Iterator[tuple[str, str]]:
         """Yield each change with the name of its host."""
+        yield from self._installation.python_changes()
         for member in self._members:
             yield member.name, member_settings.CHANGE
         for name, surveyed in self._installation.surveyed.items():
-            time = surveyed.facts.backup_time if surveyed.facts else ""
+            time = surveyed.facts.backup_time
             yield from ((name, line) for line in nightly_backups.describe_time(time))
         if self._backups:
             yield from self._backups.plan(self._nightly, self._listed)

@@ -423,6 +423,11 @@ def _start_processes(config: HostConfig, place: Path, clock: Clock, *, changed: 
     return True
 
 
+def agent_variables(place: Path) -> dict[str, str]:
+    """Return the variables with the settings of an agent that is no service."""
+    return _settings(_required_config(place), place).environment()
+
+
 def _settings(config: HostConfig, place: Path) -> Settings:
     """Return the settings of an agent that is no service."""
     urls = config.urls_of("agentd")

@@ -31,6 +31,7 @@ from flowctl.model.cluster.hosts import HostAgent
 from flowctl.model.states import GONE
 from flowctl.services.control import Control
 lazy from flowctl.features.hosts.rules import host_install
+lazy from flowctl.features.hosts.services import host_python
 lazy from flowctl.services import waiting
 lazy from flowctl.services.cluster import fleet
 
@@ -45,6 +46,8 @@ That applies also if no scheduler has noticed.
 """
 _LOOK = 5.0
 """Seconds between two checks on the host that a starting agent still runs."""
+_CHECK_TIMEOUT = 6 * 3600.0
+"""Seconds for the builds of all apps of a host; each has a shorter limit there."""
 _LOCAL = ("localhost", "127.", "::1", "0.0.0.0")
 
 Report = Callable[[str], None]
@@ -186,14 +189,14 @@ def examine(shell: Shell, host: HostAddress) -> HostFacts:
     """Return the facts about a host.
 
     Raises:
-        Refused: its python is too old.
+        Refused: it has no suitable Python, and cannot get one.
     """
     facts = probe(shell, host)
     host_install.check_python(facts)
     return facts
 
 
-def prepare(shell: Shell, facts: HostFacts, host: HostAddress, sent: WheelSet) -> str:
+def prepare(shell: Shell, facts: HostFacts, sent: WheelSet) -> str:
     """Install this version beside the active one, unless it is there.
 
     Returns the name of its release.
@@ -202,13 +205,25 @@ def prepare(shell: Shell, facts: HostFacts, host: HostAddress, sent: WheelSet) -
     release = next((name for name in present if host_install.same_release(name, sent.own.name)), "")
     if not release:
         release = f"{sent.own.name}-{secrets.token_hex(2)}"
-        _build(shell, facts, f"{facts.path}/{release}", host.python, sent)
+        _build(shell, facts, f"{facts.path}/{release}", host_python.provide(shell, facts), sent)
     if facts.release not in ("", release):
         _keep_extensions(shell, f"{facts.path}/{facts.release}", f"{facts.path}/{release}")
     if sent.secret_keys:
         file = f"{facts.path}/{release}/{host_install.SECRET_KEYS}"
         shell.send(sent.secret_keys.encode(), file)
     return release
+
+
+def check_apps(shell: Shell, facts: HostFacts, release: str) -> None:
+    """Let a release that is not active yet build the environments of the apps of a host.
+
+    Raises:
+        Refused: an app would not work with it.
+    """
+    if facts.release not in ("", release):
+        shell.report("building the environments of its apps")
+        command = [f"{facts.path}/{release}/bin/flowctl", "resident", "check"]
+        shell.run(command, timeout=_CHECK_TIMEOUT)
 
 
 def activate(
@@ -270,10 +285,9 @@ def check_scheduler(shell: Shell, folder: str) -> None:
 
 
 def probe(shell: Shell, host: HostAddress) -> HostFacts:
-    """Return the facts about a host, whatever its version of Python."""
-    return host_install.answer(
-        shell.run([host.python, "-c", host_install.PROBE, host.path]), HostFacts
-    )
+    """Return the facts about a host, with any Python or none."""
+    command = ["sh", "-c", host_install.PROBE, "sh", host.path, host.python]
+    return host_install.answer(shell.run(command), HostFacts)
 
 
 def status(control: Control | None, host: HostAddress, report: Report) -> HostOutcome:

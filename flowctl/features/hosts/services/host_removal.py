@@ -1,5 +1,7 @@
 """Removes flowctl from a host, after its work has moved to other hosts."""
 
+from pathlib import Path
+
 from flowctl.base.config.credentials import SECRET_KEYS, STORE
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules.host_install import HostFacts
@@ -34,8 +36,8 @@ def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) 
 
     with host_access.connect(host, report) as shell:
         facts = host_install.probe(shell, host)
-        if facts.built and not facts.release:
-            _delete(shell, facts, facts.built[-1], purge=purge)
+        if (facts.built or facts.pythons) and not facts.release:
+            _delete_incomplete(shell, facts, purge=purge)
             return HostOutcome(host.name, "removed")
 
         host_install.check_installed(host, facts)
@@ -76,16 +78,30 @@ def _warn_of_few_schedulers(control: Control, removed: str, report: Report) -> N
         report("try: flowctl host install HOST --scheduler")
 
 
+def _delete_incomplete(shell: Shell, facts: HostFacts, *, purge: bool) -> None:
+    """Delete what a first installation has left that failed."""
+    if facts.built:
+        _delete(shell, facts, facts.built[-1], purge=purge)
+    else:
+        shell.run(["rm", "-rf", "--", *_pythons(facts)], timeout=LONG)
+        shell.run(["rmdir", "--ignore-fail-on-non-empty", "--", facts.path])
+
+
 def _delete(shell: Shell, facts: HostFacts, release: str, *, purge: bool) -> None:
     """Stop the daemons and delete the files of the installation."""
     program = f"{facts.path}/{release}/bin/flowctl"
     command = [program, "resident", "leave", *(["--purge"] if purge else [])]
     remains = plans.answer(shell.run(command, timeout=LONG), RemovableFiles)
-    shell.run(["rm", "-rf", "--", *_key_files(facts, remains), *remains.ours], timeout=LONG)
-    if remains.others:
-        shell.report(f"not removed: {', '.join(remains.others)}")
+    ours = [*_key_files(facts, remains), *remains.ours, *_pythons(facts)]
+    shell.run(["rm", "-rf", "--", *ours], timeout=LONG)
+    if others := [path for path in remains.others if Path(path).name not in facts.pythons]:
+        shell.report(f"not removed: {', '.join(others)}")
     else:
         shell.run(["rmdir", "--", facts.path])
+
+
+def _pythons(facts: HostFacts) -> list[str]:
+    return [f"{facts.path}/{name}" for name in facts.pythons]
 
 
 def _key_files(facts: HostFacts, remains: RemovableFiles) -> list[str]:

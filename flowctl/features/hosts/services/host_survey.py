@@ -3,20 +3,13 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from msgspec.structs import replace
-
 from flowctl.errors import Denied, Refused
 from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts, InstalledConfig
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_install import Report
 lazy from flowctl.features.hosts.rules import host_install as plans
-lazy from flowctl.features.hosts.rules import nightly_backups
-lazy from flowctl.features.hosts.services import (
-    host_access,
-    host_certificates,
-    host_install,
-    host_python,
-)
+lazy from flowctl.features.hosts.rules import nightly_backups, python_build
+lazy from flowctl.features.hosts.services import host_access, host_certificates, host_install
 
 
 @dataclass(frozen=True)
@@ -24,10 +17,8 @@ class SurveyedHost:
     """A host as it was before the installation."""
 
     host: HostAddress
-    """With the interpreter that was found."""
     hostname: str
-    facts: HostFacts | None
-    """None if it has no Python yet."""
+    facts: HostFacts
     has_services: bool
     denial: Denied | None = None
     """Why it has no services, although it has systemd."""
@@ -35,7 +26,7 @@ class SurveyedHost:
     @property
     def config(self) -> InstalledConfig | None:
         """The options of its daemons; None if it has none."""
-        return self.facts.config if self.facts and self.facts.release else None
+        return self.facts.config if self.facts.release else None
 
 
 def survey(host: HostAddress, report: Report) -> SurveyedHost:
@@ -45,9 +36,7 @@ def survey(host: HostAddress, report: Report) -> SurveyedHost:
         Refused: it has no suitable Python, and cannot get one.
     """
     with host_access.enter(host, report) as access:
-        python = host_python.find(access.shell, host.python, is_root=access.is_root)
-        host = replace(host, python=python or host.python)
-        facts = host_install.examine(access.shell, host) if python else None
+        facts = host_install.examine(access.shell, host)
     return SurveyedHost(host, access.login.hostname, facts, access.has_services, access.denial)
 
 
@@ -70,15 +59,13 @@ def check_services(surveyed: SurveyedHost, purpose: str) -> None:
 def describe(surveyed: SurveyedHost, config: HostConfig, package: str) -> Iterator[str]:
     """Yield the changes that give a host this configuration and the release of this wheel."""
     facts = surveyed.facts
-    if facts is None:
-        yield "install python3"
+    yield from describe_python(facts, package)
 
     before = surveyed.config
-    if facts is None or before is None:
+    if before is None:
         daemons = "an agent and a scheduler" if config.scheduler else "an agent"
         kind = "under systemd" if surveyed.has_services else "in the background"
-        place = f" in {facts.path}" if facts else ""
-        yield f"install flowctl{place}, and run {daemons} {kind}"
+        yield f"install flowctl in {facts.path}, and run {daemons} {kind}"
         # The lines below name what differs from the defaults; the scheduler is named already.
         before = InstalledConfig(cluster="", scheduler=config.scheduler)
     elif facts.release in facts.stale:
@@ -86,12 +73,19 @@ def describe(surveyed: SurveyedHost, config: HostConfig, package: str) -> Iterat
     elif not plans.same_release(facts.release, package):
         yield f"replace {facts.release} by {package}, then its workers"
 
-    if facts and surveyed.config and config.state and has_other_urls(facts, config):
+    if surveyed.config and config.state and has_other_urls(facts, config):
         yield "try the new URLs and certificates, then give them to its daemons and workers"
     if surveyed.config and not surveyed.config.accounts:
         yield "give accounts to the daemons that have the owner's URLs, if the servers allow it"
     yield from _changed_options(before, config)
-    yield from nightly_backups.describe_time(facts.backup_time if facts else "")
+    yield from nightly_backups.describe_time(facts.backup_time)
+
+
+def describe_python(facts: HostFacts, package: str) -> Iterator[str]:
+    """Yield the change of Python that the release of this wheel needs, if any."""
+    is_active = plans.same_release(facts.release, package) and facts.release not in facts.stale
+    if plans.lacks_python(facts) and not is_active:
+        yield f"install Python {python_build.VERSION} of conda-forge in {facts.path}"
 
 
 def _changed_options(before: InstalledConfig, config: HostConfig) -> Iterator[str]:

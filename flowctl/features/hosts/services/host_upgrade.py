@@ -1,7 +1,7 @@
 """Upgrades a cluster: its database, then the daemons of its hosts, then their workers.
 
-1. On all hosts at once, the new version is installed beside the active one; this changes
-   nothing that runs.
+1. On all hosts at once, the new version is installed beside the active one, and builds the
+   environments of their apps; this changes nothing that runs.
 2. The database is migrated, if all hosts are prepared.
 3. One host after the other is switched and checked, and returns to its earlier version if the
    new one fails.
@@ -37,6 +37,7 @@ lazy from flowctl.features.hosts.services import (
     installed_schema,
 )
 lazy from flowctl.services import waiting
+lazy from flowctl.state import schema
 
 _HEALTHY = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
 _DATABASE = "database"
@@ -76,19 +77,26 @@ class Upgrade:
         self._failed = ""
         """The host whose failure has ended the upgrade."""
 
-    def run(self, hosts: Sequence[HostAddress], ended: Callable[[str], None]) -> list[HostOutcome]:
-        """Upgrade the hosts; `ended` is called with the name of each host that is finished."""
+    def run(
+        self,
+        hosts: Sequence[HostAddress],
+        ended: Callable[[str], None],
+        begin: Callable[[], None] = lambda: None,
+    ) -> list[HostOutcome]:
+        """Upgrade the hosts; `ended` is called with the name of each host that is finished.
+
+        `begin` is called before the first change, unless the preparation ends the upgrade.
+        """
         present, required = self._control.store.schema()
         if present < required:
             self._control.store.check_migratable()
 
-        prepared = host_install.on_each(
-            hosts, lambda host: self._prepare(host, max(present, required)), self._report
-        )
-        self._outcomes = {outcome.host: outcome for outcome in prepared}
+        self._prepare_all(hosts, present, required)
         for name in self._outcomes.keys() - self._prepared.keys():
             ended(name)
 
+        if not self._failed:
+            begin()
         if present < required:
             self._migrate()
 
@@ -109,13 +117,36 @@ class Upgrade:
         if outcome.error and not self._failed:
             self._failed = outcome.host
 
-    def _migrate(self) -> None:
-        """Migrate, unless a host could not be prepared.
+    def _prepare_all(self, hosts: Sequence[HostAddress], present: int, required: int) -> None:
+        """Prepare the hosts for an upgrade between these schemas."""
+        prepared = host_install.on_each(
+            hosts, lambda host: self._prepare(host, max(present, required)), self._report
+        )
+        self._outcomes = {outcome.host: outcome for outcome in prepared}
 
-        Such a host can be repaired before the migration, which cannot be undone.
-        """
-        for outcome in list(self._outcomes.values()):
+        # Before the migration, which cannot be undone, a host can still be repaired.
+        if present < required:
+            for outcome in prepared:
+                self._record(outcome)
+
+        # This version cannot read an older database, whose daemons had to be stopped anyway.
+        if present >= max(schema.needs(name) for _, name in schema.migrations()):
+            self._check_apps()
+
+    def _check_apps(self) -> None:
+        """Build the environments of the apps on all hosts; any failure ends the upgrade."""
+
+        def check(host: HostAddress) -> HostOutcome:
+            prepared = self._prepared[host.name]
+            with connect(host, self._reporter(host)) as shell:
+                host_install.check_apps(shell, prepared.facts, prepared.release)
+            return self._outcomes[host.name]
+
+        hosts = [prepared.host for prepared in self._prepared.values()]
+        for outcome in host_install.on_each(hosts, check, self._report):
             self._record(outcome)
+
+    def _migrate(self) -> None:
         if self._failed:
             self._report(_DATABASE, f"not migrated: repair {self._failed}, or name the other hosts")
         else:
@@ -165,19 +196,21 @@ class Upgrade:
             self._report(_CLUSTER, f"agents of another release that may return: {first_of(gone)}")
             self._report(_CLUSTER, f"try: upgrade them, or flowctl agent rm {gone[0]}")
 
-    def _prepare(self, host: HostAddress, schema: int) -> HostOutcome:
+    def _prepare(self, host: HostAddress, version: int) -> HostOutcome:
         with connect(host, self._reporter(host)) as shell:
             facts = host_install.examine(shell, host)
             host_install.check_same(self._control, shell, host, facts)
             has_scheduler = bool(facts.config and facts.config.scheduler)
-            obstacle = self._find_obstacle(shell, host, facts, schema)
-            release = host_install.prepare(shell, facts, host, self._sent)
+            obstacle = self._find_obstacle(shell, host, facts, version)
+            release = host_install.prepare(shell, facts, self._sent)
         self._prepared[host.name] = PreparedHost(host, facts, release, has_scheduler, obstacle)
         return HostOutcome(host.name, "prepared", release=release)
 
-    def _find_obstacle(self, shell: Shell, host: HostAddress, facts: HostFacts, schema: int) -> str:
+    def _find_obstacle(
+        self, shell: Shell, host: HostAddress, facts: HostFacts, version: int
+    ) -> str:
         folder = f"{facts.path}/{facts.release}"
-        obstacle = installed_schema.start_obstacle(shell, host.python, folder, schema)
+        obstacle = installed_schema.start_obstacle(shell, folder, version)
         if obstacle:
             self._report(
                 host.name,
@@ -193,6 +226,8 @@ class Upgrade:
         """Let a host run the new version, unless an earlier host failed."""
         host = prepared.host
         facts = prepared.facts
+        if (outcome := self._outcomes[host.name]).error:
+            return replace(outcome, release=facts.release)
         if self._failed:
             message = f"not upgraded, because {self._failed} failed"
             return HostOutcome(host.name, "skipped", release=facts.release, message=message)

@@ -1,11 +1,12 @@
 """`flowctl host install` on several hosts, in a sequence that cannot cut the cluster off.
 
 1. All hosts are surveyed; the user sees the plan.
-2. They get Python, the release and their accounts, and try the URLs. Nothing that runs is affected.
+2. They get Python, the release and their accounts, build the environments of their apps, and try
+   the URLs. Nothing that runs is affected.
 3. New hosts start, and options change, on all hosts at once.
 4. Hosts whose workers must be replaced follow one after the other, those with a scheduler last.
-   None does if one of them cannot use the new URLs, and the first failure leaves the remaining ones
-   as they are.
+   None does if one of them cannot use the new URLs or run an app, and the first failure leaves the
+   remaining ones as they are.
 
 Every step can be repeated.
 """
@@ -17,13 +18,14 @@ from functools import partial
 from msgspec import structs
 
 from flowctl.errors import FlowError, Refused
-from flowctl.features.hosts.rules.host_install import HostConfig, RequestedOptions
+from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts, RequestedOptions
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_change import HostChange
 from flowctl.features.hosts.services.host_install import HostOutcome, Report, WheelSet
 from flowctl.features.hosts.services.host_survey import SurveyedHost
-from flowctl.features.hosts.services.ssh import LONG
+from flowctl.features.hosts.services.ssh import LONG, Shell
 from flowctl.model.cluster.hosts import OWNER, SCHEDULER
+from flowctl.model.states import GONE
 from flowctl.services.control import Control
 lazy from flowctl.features.hosts.rules import host_install as plans
 lazy from flowctl.features.hosts.services import (
@@ -33,7 +35,6 @@ lazy from flowctl.features.hosts.services import (
     host_change,
     host_install,
     host_keys,
-    host_python,
     host_records,
     host_survey,
 )
@@ -89,6 +90,7 @@ class Installation:
 
         def look(host: HostAddress, report: Report) -> None:
             surveyed = host_survey.survey(host, report)
+            plans.check_python(surveyed.facts, self._requested.python)
             if host.name in self._api:
                 host_survey.check_services(surveyed, "--api")
             if needs_root and surveyed.denial:
@@ -149,22 +151,18 @@ class Installation:
             for line in host_survey.warnings(surveyed):
                 yield name, line
 
-    def install_python(self) -> None:
-        """Install Python on the hosts that have none."""
-
-        def install(host: HostAddress, report: Report) -> None:
-            with host_access.connect(host, report) as shell:
-                host_python.install(shell)
-
-        lacking = [host for host in self._pending() if self.surveyed[host.name].facts is None]
-        self._on_each(lacking, install)
+    def python_changes(self) -> Iterator[tuple[str, str]]:
+        """Yield the part of the plan that gives hosts a Python."""
+        for name, surveyed in self.surveyed.items():
+            for line in host_survey.describe_python(surveyed.facts, self._wheels.own.name):
+                yield name, line
 
     def build(self) -> None:
         """Build the release on the hosts; this needs no servers."""
 
         def build(host: HostAddress, report: Report) -> None:
             with host_access.connect(host, report) as shell:
-                host_install.prepare(shell, host_install.examine(shell, host), host, self._wheels)
+                host_install.prepare(shell, host_install.examine(shell, host), self._wheels)
 
         self._on_each(self._pending(), build)
 
@@ -174,7 +172,7 @@ class Installation:
         def halt(host: HostAddress, report: Report) -> None:
             with host_access.connect(host, report) as shell:
                 facts = host_install.examine(shell, host)
-                release = host_install.prepare(shell, facts, host, self._wheels)
+                release = host_install.prepare(shell, facts, self._wheels)
                 report("ending its daemons and workers")
                 shell.run([f"{facts.path}/{release}/bin/flowctl", "resident", "halt"], timeout=LONG)
             self._halted.add(host.name)
@@ -222,7 +220,8 @@ class Installation:
 
             try:
                 with addresses.installing(control, self._record(host, config), is_last=False):
-                    release = host_install.prepare(shell, facts, host, self._wheels)
+                    release = host_install.prepare(shell, facts, self._wheels)
+                    self._check_apps(control, shell, host, facts, release)
                     change = account_change.try_out(
                         control,
                         shell,
@@ -240,6 +239,22 @@ class Installation:
         if host.name in self._halted:
             change = replace(change, needs_new_workers=False)
         self._changes[host.name] = replace(change, adds_api=host.name in self._api)
+
+    def _check_apps(
+        self, control: Control, shell: Shell, host: HostAddress, facts: HostFacts, release: str
+    ) -> None:
+        """Check the apps of a host, unless its present URLs may be those of lost servers."""
+        if facts.config is None or host.name in self._halted:
+            return
+
+        agents = fleet.agents(control)
+        runs = any(agent.name == facts.hostname and agent.status not in GONE for agent in agents)
+        if runs or facts.config.has_urls(control.settings.state, control.settings.broker):
+            try:
+                host_install.check_apps(shell, facts, release)
+            except FlowError:
+                self._obstacle = host.name
+                raise
 
     def _carry_out(self, control: Control, host: HostAddress, report: Report) -> None:
         change = self._changes[host.name]
@@ -269,8 +284,7 @@ class Installation:
         requested = self._options.get(surveyed.host.name, self._requested)
         if surveyed.host.name in self._new_schedulers:
             requested = structs.replace(requested, scheduler=True)
-        known = surveyed.facts.config if surveyed.facts else None
-        return plans.merge_config(known, requested, state=state, broker=broker)
+        return plans.merge_config(surveyed.facts.config, requested, state=state, broker=broker)
 
     def _pending(self) -> list[HostAddress]:
         return [

@@ -1,7 +1,6 @@
-"""The user, the Python and the certificates of a host, with a shell of this machine in place of `ssh`."""
+"""The user and the certificates of a host, with a shell of this machine in place of `ssh`."""
 
 import shutil
-import sys
 from pathlib import Path
 
 import pytest
@@ -15,7 +14,7 @@ from flowctl.features.hosts.rules.host_install import (
     Login,
     cluster,
 )
-from flowctl.features.hosts.services import host_access, host_certificates, host_python
+from flowctl.features.hosts.services import host_access, host_certificates
 from flowctl.features.hosts.services.ssh import Shell
 
 WORKING_SUDO = 'while [ "$1" != -- ]; do shift; done; shift; THROUGH=sudo exec "$@"'
@@ -76,27 +75,9 @@ def test_sudo_is_used_only_if_it_gives_something(
     assert login.prefers_root is expected
 
 
-OLD_PYTHON = 'if [ "$1" = -V ]; then echo Python 3.10.12; else exit 1; fi'
-
-
-def test_a_newer_python_beside_an_old_one_is_used(tmp_path: Path) -> None:
-    programs = {"python3": OLD_PYTHON, "python3.12": f'exec {sys.executable} "$@"'}
-    assert host_python.find(host(tmp_path, **programs), "python3", is_root=False) == "python3.12"
-
-
-@pytest.mark.parametrize(
-    ("programs", "message"), [({"python3": OLD_PYTHON}, "is 3.10.12"), ({}, "has no python3")]
-)
-def test_a_host_that_cannot_get_python_is_refused(
-    tmp_path: Path, programs: dict[str, str], message: str
-) -> None:
-    with pytest.raises(Refused, match=message):
-        host_python.find(host(tmp_path, **programs), "python3", is_root=False)
-
-
 def facts(place: Path, *files: str) -> HostFacts:
     config = InstalledConfig(cluster="", files=files)
-    return HostFacts(python=(3, 11, 2), path=str(place), hostname="h1", pip=True, config=config)
+    return HostFacts(path=str(place), hostname="h1", config=config)
 
 
 @pytest.mark.slow

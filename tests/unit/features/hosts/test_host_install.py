@@ -19,7 +19,7 @@ from flowctl.features.hosts.rules.host_install import (
 )
 from flowctl.model.cluster.labels import check_labels
 
-BARE = HostFacts(python=(3, 11, 2), path="/opt/flowctl", hostname="h1", pip=False)
+BARE = HostFacts(path="/opt/flowctl", hostname="h1", python="python3", is_suitable=True)
 QUIET = "--quiet --no-input --disable-pip-version-check"
 PIP = "/opt/flowctl/r/installer/pip"
 VERSIONS = "/opt/flowctl/r/versions.txt"
@@ -50,14 +50,7 @@ def test_host_needs_pip_if_none_is_bundled() -> None:
     assert "python3 -m venv /opt/flowctl/r" in build_commands(FULL, "")
     with pytest.raises(Refused, match="cannot make a venv") as refused:
         build_commands(BARE, "")
-    assert "apt install python3-venv" in refused.value.remedy
-
-
-def test_old_python_is_rejected_with_a_remedy() -> None:
-    host_install.check_python(BARE)
-    with pytest.raises(Refused, match=r"its python3 is 3\.9\.2") as refused:
-        host_install.check_python(msgspec.structs.replace(BARE, python=(3, 9, 2)))
-    assert "--python" in refused.value.remedy
+    assert "apt install python3.15-venv" in refused.value.remedy
 
 
 def test_unspecified_settings_are_kept() -> None:
@@ -73,6 +66,7 @@ def test_unspecified_settings_are_kept() -> None:
 
 def test_daemon_options_become_command_line_flags() -> None:
     assert host_install.options(DaemonOptions()) == ()
+    assert host_install.options(DaemonOptions(slots=2)) == ("--slots", "2")
     assert host_install.options(DaemonOptions(labels=("a=1", "b=2"))) == (
         "--label",
         "a=1",
@@ -99,16 +93,17 @@ def test_invalid_response_is_shown(text: str) -> None:
 
 
 def probe(place: Path) -> HostFacts:
-    words = [sys.executable, "-c", host_install.PROBE, str(place)]
+    words = ["sh", "-c", host_install.PROBE, "sh", str(place), sys.executable]
     done = subprocess.run(words, capture_output=True, text=True, check=True)
     assert "secret" not in done.stdout
     return host_install.answer(done.stdout, HostFacts)
 
 
+@pytest.mark.slow
 def test_host_reports_its_state_without_passwords(tmp_path: Path) -> None:
     nothing = probe(tmp_path / "none")
     assert (nothing.release, nothing.config) == ("", None)
-    assert nothing.python == sys.version_info[:3]
+    assert (nothing.python, nothing.is_suitable) == (sys.executable, True)
     release = tmp_path / "0.1.0-5f2c81aa-x7ab"
     release.mkdir()
     (tmp_path / host_install.CURRENT).symlink_to(release.name)
@@ -121,6 +116,7 @@ def test_host_reports_its_state_without_passwords(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_release_is_stale_when_its_python_has_another_version(tmp_path: Path) -> None:
     release = tmp_path / "0.1.0-5f2c81aa-x7ab"
     for folder in ("bin", "lib/python3.11"):
@@ -132,16 +128,3 @@ def test_a_release_is_stale_when_its_python_has_another_version(tmp_path: Path) 
         (tmp_path / "python3").unlink(missing_ok=True)
         (tmp_path / "python3").symlink_to(f"python{version}")
         assert probe(tmp_path).stale == stale
-
-
-def test_the_pip_of_debian_12_runs_on_a_python_that_lacks_what_it_names(tmp_path: Path) -> None:
-    pip = tmp_path / "installer/pip"
-    pip.mkdir(parents=True)
-    (pip / "__init__.py").touch()
-    (pip / "__main__.py").write_text("import pkgutil, sys; pkgutil.ImpImporter; print(sys.argv[1])")
-    newer = msgspec.structs.replace(BARE, python=(3, 13, 5))
-    steps = host_install.build(newer, str(tmp_path), python="python3", wheel="f.whl", pip="pip.whl")
-    *_, code, folder, verb = next(step.run for step in steps if "install" in step.run)[:6]
-    removal = "import pkgutil; vars(pkgutil).pop('ImpImporter', None); "
-    words = [sys.executable, "-c", removal + code, folder, verb]
-    assert subprocess.run(words, capture_output=True, text=True, check=True).stdout == "install\n"

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -22,6 +23,7 @@ from flowctl.features.hosts.services.host_install import HostOutcome, WheelSet
 from flowctl.features.hosts.services.wheels import Wheel
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.services.control import Control
+from flowctl.state import schema
 from tests.support import stores
 from tests.support.fleets import START, agent, deployment
 
@@ -46,9 +48,11 @@ class Hosts:
         self.startable: set[str] = set()
         self.obstacle = ""
         self.unbuildable = ""
+        self.with_outdated_app = ""
+        self.pending_migrations = 0
         monkeypatch.setattr(host_upgrade, "connect", self.connect)
         monkeypatch.setattr(installed_schema, "start_obstacle", self.start_obstacle)
-        for name in ("examine", "prepare", "activate"):
+        for name in ("examine", "prepare", "check_apps", "activate"):
             monkeypatch.setattr(host_install, name, getattr(self, name))
         monkeypatch.setattr(host_upgrade, "served_deployments", lambda *_: frozenset())
         monkeypatch.setattr(host_upgrade, "await_health", lambda _control, found, _before: found)
@@ -72,7 +76,7 @@ class Hosts:
 
     def examine(self, shell: str, _host: HostAddress) -> HostFacts:
         return HostFacts(
-            python=(3, 11, 2), path="/opt", hostname=shell, pip=True,
+            path="/opt", hostname=shell,
             release=self.runs.setdefault(shell, OLD),
             config=InstalledConfig(
                 cluster=cluster("postgresql://db/x", "amqp://mq/"), scheduler=shell == self.scheduler
@@ -86,6 +90,14 @@ class Hosts:
     def prepare(self, shell: str, *_: Any) -> str:
         self.steps.append(f"prepare {shell}")
         return NEW
+
+    def check_apps(self, shell: str, *_: Any) -> None:
+        if shell == self.with_outdated_app:
+            raise Refused("shop/price would not work")
+
+    def migrate(self) -> list[str]:
+        self.steps.append("migrate")
+        return []
 
     def activate(
         self, _control: Control, shell: str, _found: HostFacts, release: str
@@ -101,11 +113,21 @@ class Hosts:
     def upgrade(self, *names: str) -> list[HostOutcome]:
         settings = type("S", (), {"state": "postgresql://db/x", "broker": "amqp://mq/"})
         fleet = type("Fleet", (), {"agents": list})
-        store = type("Store", (), {"schema": lambda: (19, 19), "fleet": fleet})
+        present = schema.required_version()
+        store = SimpleNamespace(
+            schema=lambda: (present, present + self.pending_migrations),
+            check_migratable=lambda: None,
+            migrate=self.migrate,
+            fleet=fleet,
+        )
         control = cast("Control", type("C", (), {"settings": settings, "store": store}))
         ended: list[str] = []
         upgrade = host_upgrade.Upgrade(control, SENT, lambda name, line: print(name, line))
-        found = upgrade.run([HostAddress(address=name) for name in names], ended.append)
+        found = upgrade.run(
+            [HostAddress(address=name) for name in names],
+            ended.append,
+            begin=lambda: self.steps.append("begin"),
+        )
         assert sorted(ended) == sorted(names)
         assert [outcome.host for outcome in found] == list(names)
         return found
@@ -115,7 +137,25 @@ def test_hosts_are_upgraded_one_after_the_other(monkeypatch: pytest.MonkeyPatch)
     hosts = Hosts(monkeypatch)
     assert [outcome.done for outcome in hosts.upgrade("a", "b", "c")] == ["upgraded"] * 3
     assert sorted(hosts.steps[:3]) == ["prepare a", "prepare b", "prepare c"]
-    assert hosts.steps[3:] == ["a 0.2", "b 0.2", "c 0.2", "workers a", "workers b", "workers c"]
+    assert hosts.steps[3] == "begin"
+    assert hosts.steps[4:] == ["a 0.2", "b 0.2", "c 0.2", "workers a", "workers b", "workers c"]
+
+
+@pytest.mark.parametrize("pending_migrations", [0, 1])
+def test_an_app_that_would_not_work_prevents_all_changes(
+    monkeypatch: pytest.MonkeyPatch, pending_migrations: int
+) -> None:
+    hosts = Hosts(monkeypatch)
+    hosts.with_outdated_app = "b"
+    hosts.pending_migrations = pending_migrations
+
+    outcomes = hosts.upgrade("a", "b")
+
+    assert [(outcome.done, outcome.release, outcome.message) for outcome in outcomes] == [
+        ("skipped", OLD, "not upgraded, because b failed"),
+        ("failed", OLD, "shop/price would not work"),
+    ]
+    assert sorted(hosts.steps) == ["prepare a", "prepare b"]
 
 
 def test_a_worker_that_cannot_be_replaced_ends_the_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:

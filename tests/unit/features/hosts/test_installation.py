@@ -44,12 +44,15 @@ class Hosts:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.cut_off = ""
         self.broken = ""
+        self.with_outdated_app = ""
+        self.has_python = True
         self.denial: Denied | None = None
         self.changed: list[HostChange] = []
         wheels = WheelSet(own=Wheel(file="f.whl", content=b"", name=PACKAGE), pip=None)
         monkeypatch.setattr(installation, "WheelSet", lambda: wheels)
         monkeypatch.setattr(host_survey, "survey", self._survey)
-        monkeypatch.setattr(host_access, "connect", lambda *_: nullcontext())
+        monkeypatch.setattr(host_access, "connect", lambda host, _: nullcontext(host.name))
+        monkeypatch.setattr(host_install, "check_apps", self._check_apps)
         monkeypatch.setattr(host_install, "examine", lambda _shell, host: self._facts(host))
         monkeypatch.setattr(host_install, "prepare", lambda *_: f"{PACKAGE}-0000")
         monkeypatch.setattr(account_change, "try_out", self._try_out)
@@ -65,9 +68,13 @@ class Hosts:
             cluster=cluster(*OLD), accounts=("agentd",), scheduler=host.name.endswith("scheduler")
         )
         return HostFacts(
-            python=(3, 11, 2), path="/opt/flowctl", hostname=host.bare, pip=True,
+            path="/opt/flowctl", hostname=host.bare, machine="x86_64", is_suitable=self.has_python,
             release="" if is_new else f"{PACKAGE}-0000", config=None if is_new else config,
         )  # fmt: skip
+
+    def _check_apps(self, name: str, *_: object) -> None:
+        if name == self.with_outdated_app:
+            raise Refused("shop/price would not work")
 
     def _survey(self, host: HostAddress, _report: object) -> SurveyedHost:
         return SurveyedHost(host, host.bare, self._facts(host), not self.denial, self.denial)
@@ -101,9 +108,9 @@ def surveyed(
     return made
 
 
-def run(*names: str) -> list[str]:
+def run(*names: str, urls: tuple[str, str] = NEW) -> list[str]:
     made = surveyed(*names)
-    control = SimpleNamespace(settings=SimpleNamespace(state=NEW[0], broker=NEW[1]))
+    control = SimpleNamespace(settings=SimpleNamespace(state=urls[0], broker=urls[1]))
     made.run(cast("Control", control), print)
     return [outcome.done for outcome in made.outcomes]
 
@@ -117,6 +124,23 @@ def test_no_host_gets_urls_that_one_cannot_use(hosts: Hosts) -> None:
     hosts.cut_off = "b"
     assert run("a", "b", "c") == ["skipped", "failed", "skipped"]
     assert hosts.changed == []
+
+
+def test_no_host_is_changed_if_an_app_would_not_work_on_one(hosts: Hosts) -> None:
+    hosts.with_outdated_app = "b"
+    assert run("a", "b", "c", urls=OLD) == ["skipped", "failed", "skipped"]
+    assert hosts.changed == []
+
+
+def test_a_host_that_lacks_python_gets_it_unless_the_user_names_one(hosts: Hosts) -> None:
+    hosts.has_python = False
+    plan = list(surveyed("a", "new").plan(*OLD))
+    assert plan[0] == ("new", "install Python 3.15.1 of conda-forge in /opt/flowctl")
+
+    (outcome,) = surveyed("new", python="/usr/bin/python3.11").outcomes
+    assert outcome.message.startswith(
+        "--python /usr/bin/python3.11: it is not a complete Python 3.15"
+    )
 
 
 def test_a_new_host_that_fails_does_not_stop_a_change(hosts: Hosts) -> None:

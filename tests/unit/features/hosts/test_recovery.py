@@ -87,7 +87,7 @@ def test_servers_that_work_are_replaced_only_by_an_incomplete_recovery() -> None
 def surveyed(name: str, database: str) -> SurveyedHost:
     """Return a host whose daemons use a database, or a fresh one; h2 has a scheduler."""
     config = InstalledConfig(cluster="", database=database, scheduler=name == "h2")
-    facts = HostFacts(python=(3, 11, 2), path="/opt/flowctl", hostname=name, pip=True)
+    facts = HostFacts(path="/opt/flowctl", hostname=name)
     installed = replace(facts, release="0.7.0", config=config)
     return SurveyedHost(HostAddress(address=name), name, installed if database else facts, True)
 

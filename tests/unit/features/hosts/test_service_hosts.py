@@ -139,7 +139,7 @@ def test_agent_that_fails_to_register_reports_the_reason(
 
 
 def test_two_hosts_of_one_name_are_not_taken_for_one() -> None:
-    found = HostFacts(python=(3, 11, 2), path="/opt/flowctl", hostname="debian", pip=True)
+    found = HostFacts(path="/opt/flowctl", hostname="debian")
     serving = cast("Agent", SimpleNamespace(name="debian", status=AgentStatus.RUNNING))
     lost = cast("Agent", SimpleNamespace(name="debian", status=AgentStatus.LOST))
     with pytest.raises(Refused, match='"debian" is already running'):

@@ -205,7 +205,6 @@ class Recovery:
 
     def install_servers(self) -> str:
         """Install the servers while the hosts build their release; return their context."""
-        self._installation.install_python()  # first, as apt cannot run twice on a host
         self._builder.start()
         servers = self._servers.install(self._plans, self._secrets())
         self._store_keys()

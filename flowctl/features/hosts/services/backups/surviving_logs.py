@@ -21,9 +21,9 @@ def read(
 
     def read_host(host: HostAddress) -> HostOutcome:
         surveyed = survivors[host.name]
-        assert surveyed.facts is not None
         folder = SERVICE_LOGS if surveyed.has_services else f"{surveyed.facts.path}/{USER_LOGS}"
-        command = [host.python, "-c", READ_LOGS, folder, surveyed.hostname, since.isoformat()]
+        arguments = [folder, surveyed.hostname, since.isoformat()]
+        command = [surveyed.facts.python, "-c", READ_LOGS, *arguments]
         try:
             with host_access.connect(host, partial(report, host.name)) as shell:
                 work[host.name] = plans.answer(shell.run(command), LaterWork)
@@ -31,6 +31,6 @@ def read(
             report(host.name, f"its logs were not searched for lost calls: {error.message}")
         return HostOutcome(host.name, "done")
 
-    hosts = [surveyed.host for surveyed in survivors.values() if surveyed.facts]
+    hosts = [surveyed.host for surveyed in survivors.values() if surveyed.facts.python]
     host_install.on_each(hosts, read_host, report)
     return dict(sorted(work.items()))

@@ -114,7 +114,6 @@ class NewCluster:
 
         Returns the name of their context.
         """
-        self._installation.install_python()  # first, as apt cannot run twice on a host
         self._builder.start()
         servers = self._servers.install(self._plans)
         failpoints.reach("hosts.servers")

@@ -1,0 +1,185 @@
+"""Builds the environments that the apps of this host need under this release, before it runs.
+
+`flowctl host` runs `python -m agentd.upgrade_check EARLIER` beside the agent of the release in the
+folder EARLIER. The builds stay in the cache, where the new agent finds them. Code that moves to
+another Python is also imported once, because it may need a module that only the earlier one has.
+
+This is the one part of an agent that reads the database before its migration.
+"""
+
+import secrets
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from agentd import environments
+from agentd.execution import cluster_variables
+from agentd.execution.identity import Identity
+from agentd.execution.os_user import remove_scratch, task_users
+from agentd.host import cache_use, processes
+from agentd.local.contained import ContainedCode
+from agentd.machine.inputs import BuiltEnvironment
+from agentd.supervisor.cache_keeper import claims_file
+from flowctl.base.config.settings import load
+from flowctl.base.daemons.hardening import hide, keep_capabilities
+from flowctl.errors import FlowError, Refused
+from flowctl.model.addresses import address_of
+from flowctl.model.cluster.fleet import Deployment
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import Processor
+from flowctl.model.states import DeploymentStatus, Desired
+from flowctl.services.control import Control, open_control
+
+LOAD_LIMIT = 600.0
+"""Seconds for the import of a processor's code."""
+_OWN_VERSION = f"{sys.version_info.major}.{sys.version_info.minor}"
+
+
+def check(control: Control, earlier_version: str) -> Iterator[FlowError]:
+    """Yield an error for each processor that would not work.
+
+    `earlier_version` is that of the Python of the present agent, such as 3.11.
+    """
+    is_moving = earlier_version != _OWN_VERSION
+    for assignment in _assignments(control, includes_stopped=is_moving):
+        name = address_of(assignment.processor.network, assignment.processor.name)
+        try:
+            environment = environments.build(assignment, settings=control.settings)
+            if is_moving and _needs_import(assignment, environment):
+                _import(control, assignment, environment)
+        except FlowError as error:
+            yield _explain(name, error, assignment, earlier_version)
+        else:
+            for line in environment.note.splitlines():
+                _print(f"warning: {name}: {line}")
+
+
+def _assignments(control: Control, *, includes_stopped: bool) -> Iterator[Assignment]:
+    """Yield what this host runs, with canaries; a failure that it has already is no obstacle."""
+    fleet = control.store.fleet
+    deployments = [
+        deployment
+        for deployment in fleet.deployments(agent=control.settings.agent)
+        if deployment.requested_status is not Desired.REMOVED
+        and deployment.status is not DeploymentStatus.ERROR
+    ]
+    if includes_stopped:
+        deployments += [_deployment(control, processor) for processor in _stopped(control)]
+
+    for assignment in fleet.assignments_of(deployments):
+        yield assignment
+        if assignment.canary:
+            yield assignment.of_canary()
+
+
+def _stopped(control: Control) -> list[Processor]:
+    """Return the processors that ran here last, and now run nowhere."""
+    claims = cache_use.read_claims(claims_file(control.settings, control.settings.agent))
+    claimed = {deployment.processor for deployment in claims.deployments.values()}
+    unplaced = control.store.fleet.unplaced_processors(sorted(claimed))
+    return [processor for processor in control.store.flows.processors() if processor.id in unplaced]
+
+
+def _deployment(control: Control, processor: Processor) -> Deployment:
+    return Deployment(
+        id=processor.id,
+        name=processor.name,
+        receipt="",
+        created_at=processor.created_at,
+        updated_at=processor.updated_at,
+        network=processor.network,
+        processor=processor.name,
+        agent=control.settings.agent,
+        concurrency=1,
+        requested_status=Desired.STOPPED,
+        status=DeploymentStatus.STOPPED,
+    )
+
+
+def _needs_import(assignment: Assignment, environment: BuiltEnvironment) -> bool:
+    """Return whether code gets the Python of this agent; the running calls have the GPUs."""
+    if environment.image or assignment.processor.spec.resources.gpu:
+        return False
+    return Path(environment.python).resolve() == Path(sys.executable).resolve()
+
+
+def _import(control: Control, assignment: Assignment, environment: BuiltEnvironment) -> None:
+    """Start an executor as a worker would, and end it when it is ready for calls."""
+    settings = control.settings
+    users = task_users(settings)
+    with TemporaryDirectory(prefix="check-", dir=settings.paths.run) as folder:
+        identity = Identity(
+            worker=assignment.deployment.name,
+            deployment=assignment.deployment.name,
+            network=assignment.processor.network,
+            agent=settings.agent,
+            python=environment.python,
+            paths=environment.paths,
+            status=f"{folder}/worker.status",
+            commit=environment.commit,
+            files=environment.files,
+            token=secrets.token_hex(16),
+            secret_keys=str(settings.secret_keys),
+            allowed_sources=settings.allowed_sources,
+            allowed_users=users.allowed,
+            require_run_as=users.is_required,
+            cache=str(settings.paths.cache),
+            cluster_variables=cluster_variables.offered_to(assignment.processor.spec, settings),
+        )
+
+        try:
+            ContainedCode(assignment, identity, control.clock, LOAD_LIMIT).stop()
+        except Refused as error:
+            raise Refused(error.message) from error  # its remedy is for local runs
+        finally:
+            processes.kill_family(identity.token)
+            remove_scratch(identity.token)
+
+
+def _explain(name: str, error: FlowError, assignment: Assignment, earlier: str) -> Refused:
+    spec = assignment.processor.spec
+    is_moving = earlier != _OWN_VERSION and not (spec.python or spec.container.image)
+    cause = error.message.partition("\n")[0]
+    if log := getattr(error, "log", ""):
+        cause += f" (log: {log})"
+
+    remedy = error.remedy or "correct the app"
+    if is_moving:
+        remedy += f', or keep its Python with python="{earlier}"'
+    place = f"on Python {_OWN_VERSION}" if is_moving else "with the new version"
+    return Refused(
+        f"{name} would not work {place}: {cause}",
+        remedy=f"{remedy}; apply changes with the earlier flowctl, and repeat this command",
+    )
+
+
+def _print(line: str) -> None:
+    sys.stdout.write(f"{line}\n")
+
+
+def main(earlier: str) -> int:
+    """Print the failures, the first one as the error of a command; return the exit status."""
+    hide()
+    keep_capabilities()  # builds and imports run foreign code
+
+    # Its interpreter may be gone, or may have another version after an upgrade of the system.
+    library = next(Path(earlier).glob("lib/python3.*"), Path(_OWN_VERSION))
+    try:
+        settings = load()
+        settings.paths.make()
+        with open_control(settings, name="agentd check") as control:
+            errors = list(check(control, library.name.removeprefix("python")))
+    except FlowError as error:
+        errors = [Refused(f"its apps cannot be checked: {error.message}", remedy=error.remedy)]
+
+    for message in dict.fromkeys(error.message for error in errors[1:]):
+        _print(message)
+    if errors:
+        _print(f"error: {errors[0].message}")
+        _print(f"try: {errors[0].remedy}")
+    return 1 if errors else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1]))
