@@ -28,6 +28,9 @@ class Administrator:
         self.site = site
         self.home = site.shared / name
         self.home.mkdir()
+        # Their machine has no internet either, so they have copied these files.
+        (self.home / ".cache/flowctl").mkdir(parents=True)
+        (self.home / ".cache/flowctl/host-python").symlink_to(site.python_packages)
         self.env = {"HOME": str(self.home)}
 
     def attempt(

@@ -1,4 +1,4 @@
-"""What hosts without a network need: a root file system, an apt repository and wheels.
+"""What hosts without a network need: a root file system, an apt repository, wheels and Python.
 
 They come from the mirror and the index that this machine is configured with, and are kept between runs.
 """
@@ -16,7 +16,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
+from flowctl.features.hosts.rules import python_build
+from flowctl.features.hosts.services import host_python
 from tests.support.command import ROOT
+from tests.support.previous_release import PREVIOUS
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "flowctl-tests"
 _SYSTEM = (
@@ -39,41 +42,89 @@ def system(release: str = "") -> Path:
     return _cached("system", [release, *_SYSTEM, *_OFFERED], partial(_make_system, release))
 
 
-def fresh_next_system() -> tuple[Path, Path]:
-    """Return the system and the wheels of hosts that begin with the next release."""
-    release, python = NEXT_RELEASES[codename()]
-    return system(release), wheels(python)
+def fresh_next_system() -> Path:
+    """Return the system of hosts that begin with the next release."""
+    return system(NEXT_RELEASES[codename()][0])
 
 
-def next_system() -> tuple[Path, Path]:
-    """Return the packages and the wheels that a host needs to upgrade to the next release."""
-    release, python = NEXT_RELEASES[codename()]
+def next_system() -> Path:
+    """Return the packages that a host needs to upgrade to the next release."""
+    release, _ = NEXT_RELEASES[codename()]
 
     def download(folder: Path) -> None:
         everything = ("?essential", "apt", *_SYSTEM)
         _make_repository(folder / "apt", release, *everything, installed=Path(os.devnull))
 
-    return _cached("next", [release, *_SYSTEM, *_OFFERED], download) / "apt", wheels(python)
+    return _cached("next", [release, *_SYSTEM, *_OFFERED], download) / "apt"
 
 
-def wheels(python: str = "") -> Path:
+def python_packages() -> Path:
+    """Return the folder with the build of Python that flowctl gives to hosts."""
+    folder = CACHE / "host-python"
+    host_python.download(python_build.PACKAGES[platform.machine()], folder, print)
+    return folder
+
+
+def wheels() -> Path:
     """Return the folder with the wheels for flowctl and for recipes/webshop."""
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    needed = list(project["dependencies"])
-    for extra in _EXTRAS:
-        needed += project["optional-dependencies"][extra]
+    needed = _requirements(ROOT)
     versions = ROOT / "flowctl/versions.txt"
     locked = _locked_by_webshop()
 
     def download(folder: Path) -> None:
-        pip = [sys.executable, "-m", "pip", "download", "--quiet", "--dest", str(folder)]
-        pip += ["--only-binary", ":all:", "--python-version", python or _python_version()]
+        pip = _pip_download(folder, python_build.VERSION)
         _run(*pip, "--constraint", str(versions), *needed, "pip", "setuptools")
         _run(*pip, "--no-deps", *locked)
 
-    return _cached(
-        "wheels", [python or codename(), *needed, versions.read_text(), *locked], download
-    )
+    identity = [python_build.VERSION, *needed, versions.read_text(), *locked]
+    return _cached("wheels", identity, download)
+
+
+def previous_wheels(*, is_next_release: bool = False) -> Path:
+    """Return the wheels for the previous release of flowctl, on the Python of the distribution."""
+    python = NEXT_RELEASES[codename()][1] if is_next_release else _python_version()
+    source = _previous_source()
+
+    def download(folder: Path) -> None:
+        versions = ("--constraint", str(source / "flowctl/versions.txt"))
+        _run(*_pip_download(folder, python), *versions, *_requirements(source), "pip", "setuptools")
+
+    return _cached("wheels", [python, PREVIOUS.commit], download)
+
+
+def install_previous(folder: Path) -> str:
+    """Install the previous release on the Python of the distribution; return its interpreter."""
+    source = shutil.copytree(_previous_source(), folder / "source")
+    uv = (sys.executable, "-m", "uv", "--quiet")
+    _run(*uv, "venv", "--python", "/usr/bin/python3", str(folder / "venv"))
+    _run(
+        *uv, "pip", "install", "--python", str(folder / "venv"), "--compile-bytecode",
+        "--no-index", "--find-links", str(previous_wheels()), f"{source}[postgres]", "pip",
+    )  # fmt: skip
+    return str(folder / "venv/bin/python")
+
+
+def _previous_source() -> Path:
+    commit = PREVIOUS.commit
+
+    def extract(folder: Path) -> None:
+        _run("git", "archive", "--output", str(folder / "source.tar"), commit, folder=ROOT)
+        _run("tar", "-xf", "source.tar", "--exclude=tests", folder=folder)
+        (folder / "source.tar").unlink()
+
+    return _cached("source", [commit], extract)
+
+
+def _requirements(source: Path) -> list[str]:
+    """Return what hosts install for the flowctl in a folder."""
+    project = tomllib.loads((source / "pyproject.toml").read_text())["project"]
+    extras = project["optional-dependencies"]
+    return [*project["dependencies"], *(needed for extra in _EXTRAS for needed in extras[extra])]
+
+
+def _pip_download(folder: Path, python: str) -> list[str]:
+    pip = [sys.executable, "-m", "pip", "download", "--quiet", "--dest", str(folder)]
+    return [*pip, "--only-binary", ":all:", "--python-version", python]
 
 
 def _locked_by_webshop() -> list[str]:
@@ -163,4 +214,4 @@ def _run(*words: str, folder: Path | None = None) -> str:
 
 
 if __name__ == "__main__":
-    print(f"The hosts get their packages from {system()} and {wheels()}.")
+    print(f"The hosts get their packages from {system()}, {wheels()} and {python_packages()}.")

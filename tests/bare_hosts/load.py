@@ -19,7 +19,7 @@ APP = "ledger_app:app"
 EXECUTORS = 2 * ledger_app.CONCURRENCY
 _SENDER = """
 while [ ! -e "$1/stop" ]; do
-    python -c 'import ledger_app, pathlib, sys; ledger_app.send(pathlib.Path(sys.argv[1]))' "$1"
+    "$2" -c 'import ledger_app, pathlib, sys; ledger_app.send(pathlib.Path(sys.argv[1]))' "$1"
     echo >> "$1/processes"
 done
 """
@@ -51,8 +51,10 @@ class Tally(NamedTuple):
 class Load:
     """The project of `ledger_app`, and all calls that were sent to it."""
 
-    def __init__(self, admin: Administrator) -> None:
+    def __init__(self, admin: Administrator, python: str = "python") -> None:
+        """`python` is the interpreter of the sender."""
         self._admin = admin
+        self._python = python
         self._site = admin.site
         self._folder = self._site.shared / "load"
         self._folder.mkdir()
@@ -78,7 +80,7 @@ class Load:
         stop = self._folder / "stop"
         stop.unlink(missing_ok=True)
         (self._folder / "processes").write_text("")
-        words = ("sh", "-ec", _SENDER, "sh", str(self._folder))
+        words = ("sh", "-ec", _SENDER, "sh", str(self._folder), self._python)
         command = self._site.command(ADMIN, *words, env=self._admin.env, folder=self.project)
         with subprocess.Popen(command, stdin=subprocess.DEVNULL) as self._sender:
             try:

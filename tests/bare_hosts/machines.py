@@ -55,14 +55,15 @@ for user in root {LOGIN}; do
     echo "$1" | install -m 600 -o $user /dev/stdin $home/.ssh/authorized_keys
 done
 echo 'deb [trusted=yes] file:/mnt/apt ./' > /etc/apt/sources.list
-printf '[global]\\nno-index = true\\nfind-links = /mnt/wheels\\n' > /etc/pip.conf
+printf '[global]\\nno-index = true\\nfind-links = /mnt/wheels /mnt/previous\\n' > /etc/pip.conf
+mkdir -p /mnt/previous
 rm /etc/ssh/ssh_host_*
 ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key
 systemctl restart ssh  # newer releases read their keys only at the start
 cat /etc/ssh/ssh_host_ed25519_key.pub
 """
 _UPGRADE_SYSTEM = """
-sed -i s,/mnt/,/srv/, /etc/apt/sources.list /etc/pip.conf
+sed -i s,/mnt/,/srv/, /etc/apt/sources.list
 export DEBIAN_FRONTEND=noninteractive
 apt-get update >&2
 apt-get full-upgrade --yes --no-install-recommends -o Dpkg::Options::=--force-confold \\
@@ -107,13 +108,19 @@ def _delegate_control_group(pid: str) -> None:
 class Site:
     """The machines of one network; they end with `close`, or with this process."""
 
-    def __init__(self, *, is_next_release: bool = False) -> None:
-        """With `is_next_release`, the hosts have the Debian after that of this machine."""
+    def __init__(self, *, is_next_release: bool = False, has_previous: bool = False) -> None:
+        """With `is_next_release`, the hosts have the Debian after that of this machine.
+
+        With `has_previous`, they can install the previous release of flowctl.
+        """
         need(podman.is_installed(), "podman, and the rights of root")
         need_program("debootstrap", _INSTALL)
         need_program("dpkg-scanpackages", _INSTALL)
-        own = (downloads.system(), downloads.wheels())
-        self._system, self._wheels = downloads.fresh_next_system() if is_next_release else own
+        self._system = downloads.fresh_next_system() if is_next_release else downloads.system()
+        self._mounts = {"apt": self._system / "apt", "wheels": downloads.wheels()}
+        if has_previous:
+            self._mounts["previous"] = downloads.previous_wheels(is_next_release=is_next_release)
+        self.python_packages = downloads.python_packages()
         self.is_next_release = is_next_release
         self._subnet, self._subnet_lock = _reserve_subnet()
         self.engine = Podman()
@@ -147,8 +154,7 @@ class Site:
                 "create", *self._common_options(name), "--uidmap", ids, "--gidmap", ids,
                 "--cap-add", "SYS_ADMIN,SYS_PTRACE,NET_ADMIN,AUDIT_WRITE", "--systemd", "always",
                 "--cgroupns", "private", "--tty",
-                "--volume", f"{self._system / 'apt'}:/mnt/apt:ro",
-                "--volume", f"{self._wheels}:/mnt/wheels:ro",
+                *(f"--volume={source}:/mnt/{target}:ro" for target, source in self._mounts.items()),
                 self._host_image, "sh", "-ec", _BOOT,
             )  # fmt: skip
             self.hosts.append(name)
@@ -228,8 +234,7 @@ class Site:
 
     def upgrade_system(self, name: str) -> list[str]:
         """Upgrade a host to the next Debian, reboot it, and return the packages that have failed."""
-        for source, target in zip(downloads.next_system(), ("apt", "wheels"), strict=True):
-            self.engine.run("cp", str(source), f"{name}:/srv/{target}")
+        self.engine.run("cp", str(downloads.next_system()), f"{name}:/srv/apt")
         failed = self.sh(name, _UPGRADE_SYSTEM).split()
         self.reboot(name)
         return failed
@@ -269,7 +274,7 @@ class Site:
             self.engine.close()
 
     def _start_admin(self) -> None:
-        folders = {ROOT, Path(sys.prefix), self.shared}
+        folders = {ROOT, Path(sys.prefix), self.shared, self.python_packages}
         if sys.base_prefix != "/usr":
             folders.add(Path(sys.base_prefix))
         volumes = [f"--volume={folder}:{folder}" for folder in sorted(folders)]

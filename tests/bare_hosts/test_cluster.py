@@ -84,6 +84,7 @@ def test_a_host_reboots(site: Site, admin: Administrator, load: Load, host: str)
 
 def test_a_host_joins_and_leaves(site: Site, admin: Administrator, load: Load) -> None:
     site.start("h4")
+    site.sh("h4", "apt-get purge --yes --quiet 'python3*' && ! command -v python3")
     with load.running():
         with timed("installation of h4"):
             admin.run("host", "install", "h4", *SLOTS)
@@ -94,6 +95,7 @@ def test_a_host_joins_and_leaves(site: Site, admin: Administrator, load: Load) -
             admin.run("host", "remove", "h4", "-y")
         admin.await_balance(HOSTS, ALL_EXECUTORS)
     assert {agent["name"] for agent in admin.listing("agents")} == set(HOSTS)
+    assert site.sh("h4", "ls -A /opt") == ""
 
 
 def test_the_host_of_the_servers_reboots(site: Site, admin: Administrator, load: Load) -> None:

@@ -5,12 +5,18 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from flowctl.features.hosts.rules import python_build
 from tests.bare_hosts.administrator import Administrator
 from tests.bare_hosts.chat import Chat
 from tests.bare_hosts.machines import LONG, Site
 from tests.support.cluster import until
 
 INSTALL = ("host", "install", "h1", "--servers", "h1")
+_TRUST_COMPANY = """
+openssl req -x509 -newkey ed25519 -nodes -subj /CN=company-authority -keyout /dev/null \\
+    -out /usr/local/share/ca-certificates/company.crt
+update-ca-certificates
+"""
 
 
 @pytest.fixture(scope="module")
@@ -28,6 +34,21 @@ def test_two_installations_take_turns(
     assert "installed" in first.stdout
     assert "unchanged" in second.stdout
     assert "h1: waiting for `flowctl host install` of root@admin" in second.stderr
+
+
+@pytest.mark.usefixtures("installations")
+def test_the_provided_python_has_the_certificates_of_the_system(site: Site) -> None:
+    def as_service_user(python: str, code: str) -> str:
+        return site.sh("h1", 'runuser -u flowctl -- "$@"', python, "-c", code)
+
+    provided = "/opt/flowctl/current/bin/python"
+    assert as_service_user(provided, "import sys; print(sys.base_prefix)").startswith(
+        f"/opt/flowctl/python-{python_build.VERSION}-"
+    )
+
+    site.sh("h1", _TRUST_COMPANY)
+    listing = "import ssl; print(ssl.create_default_context().get_ca_certs())"
+    assert "company-authority" in as_service_user(provided, listing)
 
 
 @pytest.mark.usefixtures("installations")

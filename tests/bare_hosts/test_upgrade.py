@@ -1,7 +1,8 @@
 """Hosts and members that the previous release installed are upgraded under load, with one command."""
 
-import tomllib
-from collections.abc import Iterator
+import json
+import re
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
 
@@ -9,23 +10,54 @@ import pytest
 import yaml
 
 from flowctl import __version__
+from flowctl.features.hosts.rules import python_build
+from tests.bare_hosts import downloads
 from tests.bare_hosts.administrator import SERVERS_HOST, Administrator, timed
 from tests.bare_hosts.load import APP, EXECUTORS, Load
-from tests.bare_hosts.machines import ADMIN, Site
+from tests.bare_hosts.machines import Site
 from tests.bare_hosts.members import MEMBERS, PATRONICTL, SLOTS, await_health
-from tests.support.previous_release import PREVIOUS, PreviousRelease
+from tests.support.cluster import until
+from tests.support.previous_release import PREVIOUS
+from tests.support.wheels import wheel
 
-HOSTS = ("h1", "h2", "h3")
-AUTHORITY = "/etc/ssl/cluster.pem"
-_INSTALL_SERVERS = f"""
-from pathlib import Path
-from flowctl.features.hosts.services.addresses import HostAddress
-from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts
+HOSTS = ("h1", "h2")
+APPS = {
+    "moving": ("import tinypkg", 'requirements=["tinypkg"]'),
+    "compiled": ("import msgspec", 'requirements=["msgspec==0.22.0"]'),
+    "forms": ("import cgi", ""),
+}
+"""The import and the options of each app. The hosts have that msgspec only for Python 3.11, and
+Python 3.13 has removed cgi.
+"""
+_APP = """
+import platform
+from flowctl import App
 
-hosts = ServersHosts([HostAddress(address="root@{SERVERS_HOST}")], lambda name, line: None)
-servers = hosts.install(hosts.plan([]))
-Path("{AUTHORITY}").write_text(servers.authority)
-print(*servers.urls("{AUTHORITY}"))
+try:
+    {statement}
+except ImportError:
+    if platform.node() != "admin":
+        raise
+
+app = App("{name}", {options})
+
+@app.task
+def version() -> str:
+    return platform.python_version()
+"""
+_CHANGE_UNIT = """
+mkdir -p /etc/systemd/system/$1.service.d
+printf '[Service]\\n%s\\n' "$2" > /etc/systemd/system/$1.service.d/local.conf
+systemctl daemon-reload
+systemctl restart $1
+"""
+_ONLY_PREVIOUS = (
+    f"ExecStartPre=/bin/sh -c 'readlink /opt/flowctl/current | grep -q ^{PREVIOUS.version}'"
+)
+_DAEMONS = """
+readlink /opt/flowctl/current
+systemctl show --value -p MainPID -p ExecStart flowctl-agentd flowctl-schedulerd | cut -d ';' -f 1
+pgrep -f 'agentd[.]worker' | sort
 """
 _SERVER_PIDS = "systemctl show --value -p MainPID etcd patroni rabbitmq-server"
 
@@ -33,7 +65,7 @@ _SERVER_PIDS = "systemctl show --value -p MainPID etcd patroni rabbitmq-server"
 @pytest.fixture
 def site(request: pytest.FixtureRequest) -> Iterator[Site]:
     is_next_release = getattr(request, "param", "") == "next-debian"
-    with closing(Site(is_next_release=is_next_release)) as made:
+    with closing(Site(is_next_release=is_next_release, has_previous=True)) as made:
         yield made
 
 
@@ -42,30 +74,38 @@ def admin(site: Site) -> Administrator:
     return Administrator(site)
 
 
-def install_servers(site: Site) -> dict[str, str]:
-    """Return the variables for servers with an empty database; the command would migrate it."""
-    state, broker = site.sh(ADMIN, 'python -c "$1"', _INSTALL_SERVERS).split()
+@pytest.fixture
+def old(site: Site) -> list[str]:
+    """The command of the previous release."""
+    return [downloads.install_previous(site.shared / "previous"), "-P", "-m", "flowctl"]
+
+
+def apply_app(admin: Administrator, old: Sequence[str], name: str, *more_options: str) -> None:
+    statement, options = APPS[name]
+    options = ", ".join(filter(None, (options, *more_options)))
+    folder = admin.site.shared / name
+    folder.mkdir(exist_ok=True)
+    (folder / "tasks.py").write_text(_APP.format(name=name, statement=statement, options=options))
+    admin.run("apply", "tasks:app", "--wait", "-y", program=old, folder=folder)
+
+
+def pythons_of_apps(admin: Administrator, program: Sequence[str]) -> list[str]:
+    calls = [admin.run("call", "-n", name, "tasks.version", program=program) for name in APPS]
+    return [json.loads(call.stdout) for call in calls]
+
+
+def add_private_index(site: Site, folder: Path) -> None:
+    """Offer `tinypkg` in a place that only the unit of the agent names."""
+    wheel(folder)
     for host in HOSTS:
-        site.sh(ADMIN, f"scp -q {AUTHORITY} root@{host}:{AUTHORITY}")
-    return {"FLOWCTL_STATE": state, "FLOWCTL_BROKER": broker}
+        site.engine.run("cp", str(folder), f"{host}:/srv/private")
+        site.sh(host, "cp /mnt/previous/msgspec-* /srv/private")
+        site.sh(host, _CHANGE_UNIT, "flowctl-agentd", "Environment=PIP_FIND_LINKS=/srv/private")
 
 
-def previous_flowctl(folder: Path) -> list[str]:
-    """Return the command of the previous release, with the requirements that its hosts install."""
-    release = PreviousRelease(folder)
-    (packages,) = folder.glob("lib/*/site-packages")
-    project = tomllib.loads((packages / "pyproject.toml").read_text())["project"]
-    lines = [f"Requires-Dist: {needed}" for needed in project["dependencies"]]
-    for extra in ("postgres", "s3", "uv"):
-        lines.append(f"Provides-Extra: {extra}")
-        optional = project["optional-dependencies"][extra]
-        lines += [f'Requires-Dist: {needed}; extra == "{extra}"' for needed in optional]
-    (metadata,) = packages.glob("*.dist-info/METADATA")
-    metadata.write_text(metadata.read_text() + "\n".join(lines) + "\n")
-    return [*release.python, "-m", "flowctl"]
-
-
-def upgrade_under_load(admin: Administrator, load: Load) -> None:
+def upgrade_under_load(
+    admin: Administrator, load: Load, hosts: Sequence[str], executors: int = EXECUTORS
+) -> None:
     """Upgrade, and check that each call ran once and that all processes have this release."""
     with load.running():
         with timed(f"upgrade from {PREVIOUS.version}"):
@@ -78,31 +118,82 @@ def upgrade_under_load(admin: Administrator, load: Load) -> None:
         assert {kind: set(found) for kind, found in releases.items()} == {
             kind: {__version__} for kind in releases
         }
-        assert len(releases["agents"]) == len(HOSTS)
-        admin.await_balance(HOSTS, EXECUTORS)
+        assert len(releases["agents"]) == len(hosts)
+        until(lambda: admin.executors().total() == executors, "all executors run", pause=2)
     load.longest_pause()
 
 
-def test_one_command_upgrades_a_cluster_under_load(site: Site, admin: Administrator) -> None:
+def refuse_upgrade(admin: Administrator, old: Sequence[str]) -> None:
+    """Two apps cannot move to the new Python, so the upgrade changes nothing."""
+    site = admin.site
+    before = [site.sh(host, _DAEMONS) for host in HOSTS]
+    with timed("refused upgrade"):
+        refused = admin.attempt("host", "upgrade", "-y")
+
+    assert refused.returncode, refused.stderr
+    assert re.search("compiled/tasks would not work on Python 3.15: .*msgspec", refused.stderr)
+    assert re.search("forms/tasks would not work on Python 3.15: .*cgi", refused.stderr)
+    assert 'python="3.11"' in refused.stderr
+    assert "moving/" not in refused.stderr
+
+    assert [site.sh(host, _DAEMONS) for host in HOSTS] == before
+    query = (
+        "cd /; runuser -u postgres -- psql -At flowctl -c 'SELECT max(version) FROM schema_version'"
+    )
+    assert site.sh(SERVERS_HOST, query) == str(PREVIOUS.schema)
+    assert set(pythons_of_apps(admin, old)) == {site.sh("h1", "python3 -V").split()[1]}
+
+
+def fail_to_switch(admin: Administrator) -> None:
+    """The new scheduler does not start, so the first host returns to its release and its Python."""
+    site = admin.site
+    site.sh("h1", _CHANGE_UNIT, "flowctl-schedulerd", _ONLY_PREVIOUS)
+    with timed("upgrade that returns"):
+        failed = admin.attempt("host", "upgrade", "-y")
+
+    assert "returned to the earlier version" in failed.stdout, failed.stdout + failed.stderr
+    assert {agent["version"] for agent in admin.listing("agents")} == {PREVIOUS.version}
+    site.sh("h1", _CHANGE_UNIT, "flowctl-schedulerd", "")
+
+
+@pytest.mark.skipif(downloads.codename() != "bookworm", reason="the hosts need Python 3.11")
+def test_one_command_moves_a_cluster_to_the_new_python_under_load(
+    site: Site, admin: Administrator, old: list[str]
+) -> None:
     site.start(*HOSTS)
-    admin.env |= install_servers(site)
-    old = previous_flowctl(site.shared / "previous")
-    admin.run("db", "migrate", program=old)
-    logins = [f"root@{host}" for host in HOSTS]
-    admin.run("host", "install", *logins, "--slots", "4", "--scheduler", program=old)
-    load = Load(admin)
-    admin.run("apply", APP, "--wait", program=old, folder=load.project)
+    admin.run("host", "install", *HOSTS, "--servers", SERVERS_HOST, "--slots", "6", program=old)
+    debian_python = site.sh("h2", "/opt/flowctl/current/bin/python -V").split()[1]
+    assert debian_python.startswith("3.11.")
     assert PREVIOUS.version in site.sh("h2", "/opt/flowctl/current/bin/flowctl --version")
-    upgrade_under_load(admin, load)
+
+    add_private_index(site, site.shared / "private")
+    for name in APPS:
+        apply_app(admin, old, name)
+    load = Load(admin, python=old[0])
+    admin.run("apply", APP, "--wait", program=old, folder=load.project)
+
+    with load.running():
+        refuse_upgrade(admin, old)
+        for name in ("compiled", "forms"):
+            apply_app(admin, old, name, 'python="3.11"')
+        fail_to_switch(admin)
+
+    upgrade_under_load(admin, load, HOSTS, EXECUTORS + len(APPS))
+    assert pythons_of_apps(admin, ["flowctl"]) == [
+        python_build.VERSION,
+        debian_python,
+        debian_python,
+    ]
     assert len(admin.listing("schedulers")) == len(HOSTS)
 
 
 @pytest.mark.parametrize("site", ["this-debian", "next-debian"], indirect=True)
-def test_one_command_upgrades_members_and_their_settings(site: Site, admin: Administrator) -> None:
+def test_one_command_upgrades_members_and_their_settings(
+    site: Site, admin: Administrator, old: list[str]
+) -> None:
     site.start(*MEMBERS)
-    old = previous_flowctl(site.shared / "previous")
     admin.run("host", "install", *MEMBERS, "--servers", *MEMBERS, *SLOTS, program=old)
-    load = Load(admin)
+    load = Load(admin, python=old[0])
     admin.run("apply", APP, "--wait", program=old, folder=load.project)
     upgrade_members(admin, load)
 
@@ -112,7 +203,8 @@ def upgrade_members(admin: Administrator, load: Load) -> None:
     site = admin.site
     site.sh("h1", f"{PATRONICTL} edit-config --force --pg work_mem=7MB")
     pids = [site.sh(host, _SERVER_PIDS) for host in MEMBERS]
-    upgrade_under_load(admin, load)
+    upgrade_under_load(admin, load, MEMBERS)
+    admin.await_balance(MEMBERS, EXECUTORS)
     shared = yaml.safe_load(site.sh("h1", f"{PATRONICTL} show-config"))
     assert shared["maximum_lag_on_failover"] > 1 << 40
     assert shared["postgresql"]["parameters"]["work_mem"] == "7MB"

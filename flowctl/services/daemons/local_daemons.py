@@ -162,7 +162,7 @@ def check_same_options(paths: Paths, agents: Sequence[str], slots: int) -> None:
         return
     before = [member for member in recorded_daemons(paths) if member.program == "agentd"]
     is_other = agents and {member.name for member in before} != set(agents)
-    if is_other or (slots and any(member.options[-2:] != _offer(slots) for member in before)):
+    if is_other or (slots and any(member.options[-1:] != (str(slots),) for member in before)):
         names = ", ".join(member.name for member in running)
         raise Conflict(f"already up with other options: {names}", remedy="flowctl down, then up")
 

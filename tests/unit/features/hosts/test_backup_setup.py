@@ -168,7 +168,7 @@ def planned_update(
     """Return the update of h2 and h3, whose servers are on three members of 0.7.0."""
 
     def survey(host: HostAddress, _report: object) -> SurveyedHost:
-        facts = HostFacts(path="", hostname="", backup_time=time)
+        facts = HostFacts(path="", hostname="", is_suitable=True, backup_time=time)
         return SurveyedHost(host, host.name, facts, has_services=True)
 
     def member(address: HostAddress, _report: object) -> SimpleNamespace:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from flowctl.errors import Denied, Misconfigured, Refused
+from flowctl.errors import Denied, Misconfigured
 from flowctl.features.hosts.rules.host_install import (
     HostConfig,
     HostFacts,
