@@ -139,7 +139,8 @@ def _import(control: Control, assignment: Assignment, environment: BuiltEnvironm
 
 def _explain(name: str, error: FlowError, assignment: Assignment, earlier: str) -> Refused:
     spec = assignment.processor.spec
-    is_moving = earlier != _OWN_VERSION and not (spec.python or spec.container.image)
+    is_fixed = spec.container.image or spec.interpreter or spec.python[:1].isdigit()
+    is_moving = earlier != _OWN_VERSION and not is_fixed
     cause = error.message.partition("\n")[0]
     if log := getattr(error, "log", ""):
         cause += f" (log: {log})"

@@ -61,7 +61,11 @@ class ContainedCode:
         self._manager = ExecutorManager(self._selector, make, callbacks, clock)
         self._manager.pool.size = 1
         self._manager.maintain(0.0)
-        self._wait_until_loaded()
+        try:
+            self._wait_until_loaded()
+        except Refused:
+            self._manager.close()
+            raise
 
     def run(self, call: ActiveCall, limit: float) -> CallEnd:
         """Run a call for up to `limit` seconds (0: any time), and return its outcome.
