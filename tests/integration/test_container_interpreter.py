@@ -8,11 +8,12 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from agentd.containers import interpreter
+from agentd.containers import images, interpreter
 from agentd.environments import build, prune
 from agentd.provisioning.builds import BuildLog
 from flowctl.base.clock import SystemClock
 from flowctl.base.config.settings import load
+from flowctl.errors import BuildFailed
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import Source, SourceKind
 from tests.servers.podman import Podman
@@ -72,3 +73,24 @@ def test_interpreter_is_kept_while_in_use(
     assert Path(built.python, "bin", "python3").exists()
     assert prune(set(), settings=settings, clock=Later(16)) == [Path(built.python).name]
     assert not Path(built.python).exists()
+
+
+def test_an_image_with_an_old_python_is_refused_also_from_its_record(
+    engine: Podman, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, value in engine.environ.items():
+        monkeypatch.setenv(name, value)
+    settings = load({"FLOWCTL_HOME": str(tmp_path)})
+    container = Container(image=engine.static_image, network="none")
+    log = BuildLog(tmp_path / "log")
+
+    for _ in range(2):
+        with pytest.raises(BuildFailed, match=r"contains Python 3\.6, which is too old"):
+            images.prepare(
+                container,
+                "",
+                cache=settings.paths.cache,
+                log=log,
+                clock=SystemClock(),
+                is_strict=False,
+            )
