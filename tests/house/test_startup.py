@@ -27,6 +27,7 @@ UNUSED = (
     "flowctl.state.db.traffic_tables",
     "flowctl.broker.base",
     "flowctl.model.summaries",
+    "flowctl.model.calls.run_queries",
 )
 """Modules that each add several percent to the time of a listing."""
 RECIPE = """

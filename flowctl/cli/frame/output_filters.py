@@ -8,9 +8,9 @@ from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.handled_options import note_handled
 from flowctl.errors import InvalidInput
 from flowctl.output.render.basics.columns import Pick, column_keys, only, pick_columns, sort_table
-from flowctl.output.render.basics.filters import parse
 from flowctl.output.render.basics.searches import RowFilter
 from flowctl.output.render.basics.table import Table, rows_at
+lazy from flowctl.output.render.basics.filters import parse
 
 
 def shape_table(table: Table, flags: Flags) -> Table:

@@ -14,11 +14,11 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.networks.embedding import copies_of
 from flowctl.model.networks.flow import NetworkSpec, Processor, ProcessorSpec
 from flowctl.model.states import Desired, may_request
-from flowctl.recipe.changes.diff import Changes, diff
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
-from flowctl.services.sources.latest_commits import restart_with_latest
+lazy from flowctl.recipe.changes.diff import Changes, diff
 lazy from flowctl.services import change_log, task_lookup
+lazy from flowctl.services.sources.latest_commits import restart_with_latest
 
 MAX_CONCURRENCY = 100_000
 """The highest concurrency that is accepted; more is a typing error."""

@@ -6,11 +6,11 @@ from typing import Any, NamedTuple
 
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import SocketName, address_of, has_socket, short_name_of
-from flowctl.model.calls.run_queries import parse_statuses, parse_waits
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus
 from flowctl.model.synonyms import current, spellings
 from flowctl.output.render.basics.columns import value_at
+lazy from flowctl.model.calls.run_queries import parse_statuses, parse_waits
 
 _ALSO = {"depth": ("ready", "waiting"), "app": ("network",), "task": ("socket",)}
 """Other names of columns: in trees and graphs, and for the user of an App."""
