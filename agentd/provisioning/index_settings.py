@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
-from flowctl.errors import BuildFailed
+from flowctl.base.text import texts
+from flowctl.errors import BuildFailed, NotText
 from flowctl.recipe.dependencies.collected import Table
 
 BEST_MATCH = "--index-strategy=unsafe-best-match"
@@ -252,6 +253,6 @@ def _uv_settings(variables: Mapping[str, str]) -> dict[str, Any]:
         files = []
     settings: dict[str, Any] = {}
     for file in files:
-        with suppress(OSError, ValueError):  # uv reports an invalid file
-            settings |= tomllib.loads(file.read_text("utf-8"))
+        with suppress(OSError, NotText, ValueError):  # uv reports an invalid file
+            settings |= tomllib.loads(texts.read(file))
     return settings

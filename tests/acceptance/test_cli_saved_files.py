@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.command import Command
 
 RECIPE = """\
@@ -9,6 +11,12 @@ version: 1
 network: shop
 processors:
   orders: {type: data, sockets: {some: {csv: "id\\n1"}}}
+"""
+ECHO = """\
+version: 1
+network: echo
+processors:
+  echo: {source: {code: "def f(x): return x"}, sockets: {f: f}}
 """
 
 
@@ -30,3 +38,21 @@ def test_json_for_a_data_processor_is_checked(fresh: Command) -> None:
         answer = fresh("data", "add", "orders", "more", "--json", "-", stdin=text)
         assert answer.code == 2
         assert f"the data is not JSON: {reason}" in answer.err
+
+
+@pytest.mark.parametrize("name", ["order.json", "orders.jsonl"])
+def test_an_input_file_is_read_in_utf_16_and_named_if_it_is_in_a_code_page(
+    fresh: Command, tmp_path: Path, name: str
+) -> None:
+    recipe, file = tmp_path / "echo.yaml", tmp_path / name
+    recipe.write_text(ECHO)
+    words = ("run", str(recipe), "--local", "--input", f"echo.f=@{file}")
+
+    file.write_bytes('"Zoë"\r\n'.encode("utf-16-be"))
+    assert "Zoë" in fresh.ok(*words).out
+
+    file.write_bytes('\r\n"Zoë"\r\n'.encode("cp1252"))
+    refused = fresh(*words)
+    assert refused.code == 2
+    assert f"{file}:2:4: the byte 0xEB is not UTF-8" in refused.err
+    assert "save it as UTF-8" in refused.err

@@ -5,6 +5,7 @@
 """
 
 import json
+import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -595,20 +596,18 @@ def _new_input(
     if input_option is not None and edit:
         raise InvalidInput("give --input or --edit, not both")
     if input_option is not None:
-        content = _input_bytes(input_option)
-        return (
-            calls.text_payload(texts.decode(content, "FILE"))
-            if text
-            else calls.json_payload(content)
-        )
+        content = _input_text(input_option)
+        return calls.text_payload(content) if text else calls.json_payload(content)
     return _edit_input(control, call) if edit else None
 
 
-def _input_bytes(input_option: str) -> bytes:
-    """Return the bytes of `--input`: the text itself, `@FILE`, or `-` for stdin."""
+def _input_text(input_option: str) -> str:
+    """Return the text of `--input`: the option itself, `@FILE`, or `-` for stdin."""
     if input_option == "-":
-        return read_stdin()
-    return read_bytes(input_option[1:]) if input_option.startswith("@") else input_option.encode()
+        return texts.decode(read_stdin(), texts.STDIN)
+    if input_option.startswith("@"):
+        return texts.decode(read_bytes(input_option[1:]), input_option[1:])
+    return texts.decode(os.fsencode(input_option), "--input")
 
 
 def _edit_input(control: Control, call: Call) -> Payload:

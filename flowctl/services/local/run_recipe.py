@@ -355,7 +355,8 @@ def read_feed(text: str, *, stdin: Callable[[], bytes]) -> SocketInputs:
         )
 
     if value == "-":
-        return SocketInputs(socket=socket, payloads=(calls.json_payload(stdin()),))
+        piped = texts.decode(stdin(), texts.STDIN)
+        return SocketInputs(socket=socket, payloads=(calls.json_payload(piped),))
     if not value.startswith("@"):
         return SocketInputs(socket=socket, payloads=(calls.json_payload(value),))
 
@@ -366,7 +367,9 @@ def read_feed(text: str, *, stdin: Callable[[], bytes]) -> SocketInputs:
         raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
 
     if file.suffix != ".jsonl":
-        return SocketInputs(socket=socket, payloads=(calls.json_payload(content),))
+        saved = texts.decode(content, str(file))
+        return SocketInputs(socket=socket, payloads=(calls.json_payload(saved),))
+
     lines = (line.encode() for line in texts.lines(io.BytesIO(content), str(file)))
     return SocketInputs(
         socket=socket, payloads=tuple(calls.line_payloads(lines, calls.json_payload))

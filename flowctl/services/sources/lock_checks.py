@@ -18,6 +18,8 @@ from functools import lru_cache
 from pathlib import Path
 
 from flowctl.base.system.programs import find_uv
+from flowctl.base.text import texts
+from flowctl.errors import NotText
 from flowctl.recipe.dependencies import project_indexes, pyproject, unlocked
 from flowctl.recipe.dependencies.collected import Dependencies, Table, Tool, dig
 
@@ -38,7 +40,7 @@ def warnings(dependencies: Dependencies, project: str, snapshot: str) -> Iterato
     folder = Path(project, dependencies.top).resolve()
     is_outdated = _uv_rejects if tool is Tool.UV else _poetry_rejects
     # The files of other packages may be unreadable, or have values of any type.
-    with suppress(OSError, ValueError, TypeError, AttributeError):
+    with suppress(OSError, NotText, ValueError, TypeError, AttributeError):
         if is_outdated(dependencies, folder, snapshot):
             yield (
                 f"{dependencies.file}: {tool} reports that it is outdated, and hosts install the "
@@ -128,7 +130,7 @@ def _needs_backend(table: Table) -> bool:
 
 def _table(folder: Path) -> Table:
     file = folder / "pyproject.toml"
-    return tomllib.loads(file.read_text(encoding="utf-8")) if file.is_file() else {}
+    return tomllib.loads(texts.read(file)) if file.is_file() else {}
 
 
 @lru_cache(64)

@@ -44,3 +44,7 @@ def test_a_setting_that_only_one_tool_has_selects_that_tool(tmp_path: Path) -> N
 def test_an_invalid_file_is_named_without_its_content(tmp_path: Path) -> None:
     with pytest.raises(BuildFailed, match=r"pip\.conf is invalid$"):
         settings(tmp_path, "index-url = https://me:hunter22@a/s")
+
+
+def test_settings_of_uv_may_begin_with_a_byte_order_mark(tmp_path: Path) -> None:
+    assert settings(tmp_path, uv='\ufeffindex-url = "https://a/s"').mirror == "https://a/s"

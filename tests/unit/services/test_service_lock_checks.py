@@ -86,6 +86,17 @@ def test_a_changed_constraint_causes_a_warning(
 
 
 @pytest.mark.slow
+def test_a_project_file_may_begin_with_a_byte_order_mark(
+    control: Control, project: Path, indexes: Indexes
+) -> None:
+    lock(project, indexes, CONSTRAINT)
+    edit(project, "base<3", "base<2")
+    file = project / "pyproject.toml"
+    file.write_text(file.read_text("utf-8"), "utf-8-sig")
+    assert warnings(control, project) == OF_UV
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "old", "new"),
     [
