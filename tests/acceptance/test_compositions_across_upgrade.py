@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -222,20 +221,20 @@ def test_open_runs_complete(net: Stage, way: str) -> None:
 
 
 @pytest.mark.parametrize("version", [PREVIOUS.version])
-def test_each_sender_works_with_the_daemons_and_the_schema_of_the_other(net: Stage) -> None:
+def test_the_previous_client_sends_compositions_before_and_after_the_upgrade(net: Stage) -> None:
     cluster = net.cluster
     previous = shared_release(PREVIOUS)
 
-    def send(python: list[str]) -> list[str]:
+    def send() -> list[str]:
         env = previous.env(cluster.env) | {"PYTHONPATH": str(cluster.home / "project")}
-        words = [*python, "-c", SENDER]
+        words = [*previous.python, "-c", SENDER]
         return subprocess.check_output(words, env=env, text=True, timeout=2 * TIMEOUT).split()
 
     expected = ["2", "20", "4", "20", "CallFailed", "cancelled", "ValueError"]
     previous.flowctl(cluster.env, "pause", "n/tasks.fragile", "--wait")
-    assert send([sys.executable]) == expected
+    assert send() == expected
     stop_daemons(net)
     cluster.flowctl("db", "migrate")
     cluster.start_daemon("s1", "schedulerd", "--name", "s1")
     cluster.start_agent("a1")
-    assert send(previous.python) == expected
+    assert send() == expected

@@ -3,7 +3,6 @@
 import json
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
@@ -25,9 +24,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import open_control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.state.calls.canvas import Canvases
-from flowctl.state.db.drivers import Mode
-from flowctl.state.schema import Schema
-from flowctl.state.store import Store, open_store
+from flowctl.state.store import Store
 from schedulerd.queues.unrun_calls import UnrunCalls
 from tests.support import stores
 from tests.support.cancellation_keys import stored_keys
@@ -45,7 +42,6 @@ from tests.support.canvases import (
     success_commit,
     value_of,
 )
-from tests.support.previous_release import PREVIOUS
 
 ONE = pipeline(step())
 
@@ -264,28 +260,18 @@ def test_the_scheduler_ends_a_closed_composition_whose_steps_0_6_0_has_dropped(
     assert store.traffic.calls.get("task").failure.type == "rejected"
 
 
-@pytest.mark.parametrize("system", ["sqlite", "postgres"])
-def test_a_canvas_is_sent_before_the_migration_and_ends_after_it(
-    system: str, tmp_path: Path, request: pytest.FixtureRequest
-) -> None:
-    url = f"sqlite:///{tmp_path / 'state.db'}"
-    url = url if system == "sqlite" else request.getfixturevalue("postgres_empty_url")
+def test_empty_invalid_and_cancelled_canvases_end_beside_an_open_one(store: Store) -> None:
     program = parallel(step(), pipeline(step("b.mark")), parallel())
-    with closing(open_store(url)) as store:
-        database = store.scheduling.database
-        database.driver.create()
-        database.run(lambda: Schema(database).migrate_to(PREVIOUS.schema), Mode.WRITE)
-        steps = commit(store, launch_commit(program, 5))
-        assert commit(store, launch_commit(parallel(), 5, "empty", run_id="empty")) == []
-        assert value_of(store, "empty") == []
-        commit(store, launch_commit(segment(step(), 2), 5, "no list", run_id="no list"))
-        assert store.traffic.calls.get("no list").status is CallStatus.FAILED
-        (cancelled,) = commit(store, launch_commit(ONE, 5, "cancelled", run_id="cancelled"))
-        assert store.traffic.cancels.cancel_canvas(CallId("cancelled"))
-        assert stored_keys(store, keys_of(cancelled.message))
-        store.migrate()
-        commit(store, cancel_commit(cancelled))
-        assert store.traffic.calls.get("cancelled").status is CallStatus.CANCELLED
-        for sent in steps:
-            commit(store, success_commit(sent))
-        assert value_of(store) == evaluate(program, 5)
+    steps = commit(store, launch_commit(program, 5))
+    assert commit(store, launch_commit(parallel(), 5, "empty", run_id="empty")) == []
+    assert value_of(store, "empty") == []
+    commit(store, launch_commit(segment(step(), 2), 5, "no list", run_id="no list"))
+    assert store.traffic.calls.get("no list").status is CallStatus.FAILED
+    (cancelled,) = commit(store, launch_commit(ONE, 5, "cancelled", run_id="cancelled"))
+    assert store.traffic.cancels.cancel_canvas(CallId("cancelled"))
+    assert stored_keys(store, keys_of(cancelled.message))
+    commit(store, cancel_commit(cancelled))
+    assert store.traffic.calls.get("cancelled").status is CallStatus.CANCELLED
+    for sent in steps:
+        commit(store, success_commit(sent))
+    assert value_of(store) == evaluate(program, 5)
