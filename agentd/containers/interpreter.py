@@ -30,7 +30,7 @@ PRELOAD = "LD_PRELOAD"
 _SECONDS = 120.0
 _UNUSED = shutil.ignore_patterns(
     *("__pycache__", "site-packages", "dist-packages", "config-*", "test", "tests", "_test*"),
-    *("ensurepip", "idlelib", "lib2to3", "pydoc_data", "tkinter", "_tkinter.*", "turtledemo"),
+    *("ensurepip", "idlelib", "pydoc_data", "readline.*", "tkinter", "_tkinter.*", "turtledemo"),
 )
 """Parts of the standard library that no executor imports."""
 _LIBRARY = re.compile(r"^\t(?:(\S+) => )?(/.+) \(0x[0-9a-f]+\)$", re.MULTILINE)

@@ -31,6 +31,7 @@ processors:
   eventlet: {concurrency: 5, calls_per_executor: 5, env: {PATCH: eventlet, POOL: eventlet}}
   single: {concurrency: 1, env: {PATCH: gevent}}
   counted: {concurrency: 1, env: {MOST_TASKS: "3", MOST_KIB: "200000"}}
+  forked: {concurrency: 1}
   spawned: {concurrency: 1, env: {START_METHOD: spawn}}
 """
 GREEN = ("patched", "sockets", "eventlet")
@@ -48,7 +49,7 @@ def app(
     (project / "flow.yaml").write_text(RECIPE.replace("PACKAGES", packages))
     sender = Celery("pools", set_as_current=False, backend="flowctl://")
     sender.conf.broker_transport = "flowctl.celery:Transport"
-    cluster = start_cluster(request, slots=7)
+    cluster = start_cluster(request, slots=8)
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("FLOWCTL_HOME", str(cluster.home))
@@ -106,7 +107,7 @@ def test_a_soft_limit_interrupts_a_patched_process_that_computes(app: Celery) ->
 
 
 def test_an_application_that_asks_for_spawn_is_not_forked(app: Celery) -> None:
-    assert [call(app, queue, "is_forked") for queue in ("counted", "spawned")] == [True, False]
+    assert [call(app, queue, "is_forked") for queue in ("forked", "spawned")] == [True, False]
 
 
 def test_executors_are_replaced_after_some_tasks_or_much_memory(app: Celery) -> None:

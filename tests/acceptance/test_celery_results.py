@@ -268,6 +268,7 @@ def test_two_applications_in_one_process_keep_their_networks(apply: Callable[...
     assert chosen.get(TIMEOUT) == 3
     assert left.AsyncResult("daily").state == "PENDING"
     part = left.signature(f"{MODULE}.add", (1, 2))
+    right.tasks.pop(f"{MODULE}.add", None)  # an imported application shares its tasks
 
     @right.task(name=f"{MODULE}.add", shared=False)
     def add_of_right(x, y):

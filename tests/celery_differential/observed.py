@@ -259,8 +259,15 @@ class BrokenHook(Noting):
     def on_success(self, *_: Any) -> None:
         raise RuntimeError("a broken hook")
 
+    def on_failure(self, exc: Exception, *_: Any) -> None:
+        if isinstance(exc, KeyError):  # Celery calls it again with the error of the hook
+            raise RuntimeError("a broken hook")
 
-break_hook = app.task(echo, name="break_hook", base=BrokenHook)
+
+@app.task(name="break_hook", base=BrokenHook)
+def break_hook(fails: bool) -> None:
+    if fails:
+        raise KeyError("before the hook")
 
 
 @task(rate_limit="100/s")

@@ -166,7 +166,8 @@ CASES: dict[str, Callable[[], Any]] = {
     "Reject": lambda: seen(tasks.reject.delay(False)),
     "requeue": lambda: seen(tasks.reject.delay(True), count=2),
     "EncodeError": lambda: seen(tasks.return_unserializable.delay()),
-    "internal_error": lambda: seen(tasks.break_hook.delay()),
+    "broken_on_success": lambda: seen(tasks.break_hook.delay(False)),
+    "internal_error": lambda: seen(tasks.break_hook.delay(True)),
     "unknown_task": lambda: ready(app.send_task("missing")),
     "ContentDisallowed": lambda: seen(
         tasks.first.apply_async(serializer="unlisted"), "task_rejected"

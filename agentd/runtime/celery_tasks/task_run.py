@@ -259,15 +259,15 @@ class TaskRun:
                 _cancel_with_programs(self._thread)
 
     def _report_hard_limit(self, error: Exception, limit: float) -> None:
-        """Call the two methods that Celery's pool calls.
+        """Call the two methods that Celery's pool calls, in its order.
 
         Each stores the failure; only the first may call the errbacks and count a part of a chord.
         """
         request = self._request
         with logging_errors(request):
-            request.on_timeout(False, limit)
+            report_loss(request, error)
             request._context.update(dict.fromkeys(CANVAS))  # noqa: SLF001
-        report_loss(request, error)
+        request.on_timeout(False, limit)
 
 
 def _from_task(traceback: str) -> str:
