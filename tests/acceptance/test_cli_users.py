@@ -41,7 +41,7 @@ def test_a_context_is_imported_from_stdin_or_a_file(fresh: Command) -> None:
 
 def test_a_text_without_a_context_is_refused(fresh: Command) -> None:
     for text, reason in (
-        ("", "contains no context"), ("hello", "stdin: Expected"), ("{", "invalid JSON"),
+        ("", "contains no context"), ("hello", "stdin:1: Expected"), ("{", "invalid JSON"),
         ("[contexts.prod]\nstat = 1", 'unknown setting "stat"'),
         ("[contexts.prod]\nstate = 'postgresql://db/flow'", "no broker URL"),
     ):  # fmt: skip
