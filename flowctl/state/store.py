@@ -5,95 +5,90 @@ at the first query. The driver is loaded first, as it decides what peewee may im
 """
 
 from collections.abc import Callable, Sequence
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 from flowctl.base.clock import Clock, SystemClock
 from flowctl.base.config.passwords import Candidates
 from flowctl.base.forking import Lock
 from flowctl.errors import Misconfigured, SchemaMismatch
+lazy from flowctl.features.alerts.storage.alerts import Alerts
+lazy from flowctl.state.accounts.accounts import Accounts
+lazy from flowctl.state.accounts.tokens import Tokens
+lazy from flowctl.state.backends.connections import Connections
+lazy from flowctl.state.backends.durability import Durability
 lazy from flowctl.state.backends.postgres import PostgresDriver
+lazy from flowctl.state.backends.replication import Replication
 lazy from flowctl.state.backends.shared_postgres import SharedPostgresDriver
 lazy from flowctl.state.backends.sqlite import SqliteDriver
+lazy from flowctl.state.backup.backup_records import BackupRecords
+lazy from flowctl.state.backup.dumps import Dumps
+lazy from flowctl.state.calls.approvals import Approvals
+lazy from flowctl.state.calls.call_owners import CallOwners
+lazy from flowctl.state.calls.call_rates import CallRates
+lazy from flowctl.state.calls.call_samples import CallSamples
+lazy from flowctl.state.calls.call_starts import CallStarts
+lazy from flowctl.state.calls.calls import Calls
+lazy from flowctl.state.calls.cancels import Cancels
+lazy from flowctl.state.calls.canvas_deadlines import Deadlines
+lazy from flowctl.state.calls.commit import Recorder
+lazy from flowctl.state.calls.dropped_steps import DroppedSteps
+lazy from flowctl.state.calls.failure_groups import FailureGroups
+lazy from flowctl.state.calls.former_records import PreviousQueues
+lazy from flowctl.state.calls.held_calls import HeldCalls
+lazy from flowctl.state.calls.joins import Joins
+lazy from flowctl.state.calls.left_values import LeftValues
+lazy from flowctl.state.calls.open_canvases import OpenCanvases
+lazy from flowctl.state.calls.outbox import Outbox
+lazy from flowctl.state.calls.part_counts import PartCounts
+lazy from flowctl.state.calls.partitions import Partitions
+lazy from flowctl.state.calls.recent_failures import RecentFailures
+lazy from flowctl.state.calls.restarted_keys import RestartedKeys
+lazy from flowctl.state.calls.retried_calls import RetriedCalls
+lazy from flowctl.state.calls.reused_keys import ReusedKeys
+lazy from flowctl.state.calls.run_branches import RunBranches
+lazy from flowctl.state.calls.run_search import RunSearch
+lazy from flowctl.state.calls.runs import Runs
+lazy from flowctl.state.calls.settlements import Settlements
+lazy from flowctl.state.calls.silent_failures import SilentFailures
+lazy from flowctl.state.calls.streams import Streams
+lazy from flowctl.state.calls.successors import Successors
+lazy from flowctl.state.calls.tag_requests import TagRequests
+lazy from flowctl.state.calls.task_entries import TaskEntries
+lazy from flowctl.state.calls.timers import Timers
+lazy from flowctl.state.calls.unrun_calls import UnrunCalls
+lazy from flowctl.state.calls.waits import Waits
+lazy from flowctl.state.calls.worker_reports import WorkerReports
 lazy from flowctl.state.db.change_notifications import ChangeListener
+lazy from flowctl.state.db.copy_erasure import CopyErasure
 lazy from flowctl.state.db.database import Database
+lazy from flowctl.state.db.environments import Environments
 lazy from flowctl.state.db.network_scope import ScopedDatabase
-lazy from flowctl.state.schema import required_version
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from flowctl.features.alerts.storage.alerts import Alerts
-    from flowctl.state.accounts.accounts import Accounts
-    from flowctl.state.accounts.tokens import Tokens
-    from flowctl.state.backends.connections import Connections
-    from flowctl.state.backends.durability import Durability
-    from flowctl.state.backends.replication import Replication
-    from flowctl.state.backup.backup_records import BackupRecords
-    from flowctl.state.backup.dumps import Dumps
-    from flowctl.state.calls.approvals import Approvals
-    from flowctl.state.calls.call_owners import CallOwners
-    from flowctl.state.calls.call_rates import CallRates
-    from flowctl.state.calls.call_samples import CallSamples
-    from flowctl.state.calls.call_starts import CallStarts
-    from flowctl.state.calls.calls import Calls
-    from flowctl.state.calls.cancels import Cancels
-    from flowctl.state.calls.canvas_deadlines import Deadlines
-    from flowctl.state.calls.commit import Recorder
-    from flowctl.state.calls.dropped_steps import DroppedSteps
-    from flowctl.state.calls.failure_groups import FailureGroups
-    from flowctl.state.calls.former_records import PreviousQueues
-    from flowctl.state.calls.held_calls import HeldCalls
-    from flowctl.state.calls.joins import Joins
-    from flowctl.state.calls.left_values import LeftValues
-    from flowctl.state.calls.open_canvases import OpenCanvases
-    from flowctl.state.calls.outbox import Outbox
-    from flowctl.state.calls.part_counts import PartCounts
-    from flowctl.state.calls.partitions import Partitions
-    from flowctl.state.calls.recent_failures import RecentFailures
-    from flowctl.state.calls.restarted_keys import RestartedKeys
-    from flowctl.state.calls.retried_calls import RetriedCalls
-    from flowctl.state.calls.reused_keys import ReusedKeys
-    from flowctl.state.calls.run_branches import RunBranches
-    from flowctl.state.calls.run_search import RunSearch
-    from flowctl.state.calls.runs import Runs
-    from flowctl.state.calls.settlements import Settlements
-    from flowctl.state.calls.silent_failures import SilentFailures
-    from flowctl.state.calls.streams import Streams
-    from flowctl.state.calls.successors import Successors
-    from flowctl.state.calls.tag_requests import TagRequests
-    from flowctl.state.calls.task_entries import TaskEntries
-    from flowctl.state.calls.timers import Timers
-    from flowctl.state.calls.unrun_calls import UnrunCalls
-    from flowctl.state.calls.waits import Waits
-    from flowctl.state.calls.worker_reports import WorkerReports
-    from flowctl.state.db.copy_erasure import CopyErasure
-    from flowctl.state.db.environments import Environments
-    from flowctl.state.disk_space import DiskSpace
-    from flowctl.state.fleet.fleet import Fleets
-    from flowctl.state.fleet.hosts import Hosts
-    from flowctl.state.fleet.schedulers import Schedulers
-    from flowctl.state.fleet.schedules import Schedules
-    from flowctl.state.fleet.scheduling import Scheduling
-    from flowctl.state.fleet.upgrades import Upgrades
-    from flowctl.state.networks.flows import Flows
-    from flowctl.state.networks.journal import Journal
-    from flowctl.state.networks.library import Library
-    from flowctl.state.networks.project_files import ProjectFiles
-    from flowctl.state.networks.queue_traits import QueueTraits
-    from flowctl.state.networks.rollouts import Rollouts
-    from flowctl.state.networks.secret import Secrets
-    from flowctl.state.networks.socket_reader import SocketReader
-    from flowctl.state.records.call_totals import CallTotals
-    from flowctl.state.records.events import Events
-    from flowctl.state.records.learned_sends import LearnedSends
-    from flowctl.state.records.retention import Retention
-    from flowctl.state.records.stored_values import StoredValues
-    from flowctl.state.records.tags import Tags
-    from flowctl.state.renames.renaming import Renaming
-    from flowctl.state.requests.requests import Requests
-    from flowctl.state.requests.sent_messages import SentMessages
-    from flowctl.state.schema import Schema
+lazy from flowctl.state.disk_space import DiskSpace
+lazy from flowctl.state.fleet.fleet import Fleets
+lazy from flowctl.state.fleet.hosts import Hosts
+lazy from flowctl.state.fleet.schedulers import Schedulers
+lazy from flowctl.state.fleet.schedules import Schedules
+lazy from flowctl.state.fleet.scheduling import Scheduling
+lazy from flowctl.state.fleet.upgrades import Upgrades
+lazy from flowctl.state.networks.flows import Flows
+lazy from flowctl.state.networks.journal import Journal
+lazy from flowctl.state.networks.library import Library
+lazy from flowctl.state.networks.project_files import ProjectFiles
+lazy from flowctl.state.networks.queue_traits import QueueTraits
+lazy from flowctl.state.networks.rollouts import Rollouts
+lazy from flowctl.state.networks.secret import Secrets
+lazy from flowctl.state.networks.socket_reader import SocketReader
+lazy from flowctl.state.records.call_totals import CallTotals
+lazy from flowctl.state.records.events import Events
+lazy from flowctl.state.records.learned_sends import LearnedSends
+lazy from flowctl.state.records.retention import Retention
+lazy from flowctl.state.records.stored_values import StoredValues
+lazy from flowctl.state.records.tags import Tags
+lazy from flowctl.state.renames.renaming import Renaming
+lazy from flowctl.state.requests.requests import Requests
+lazy from flowctl.state.requests.sent_messages import SentMessages
+lazy from flowctl.state.schema import Schema, required_version
 
 
 class _once[T]:  # noqa: N801 - used like `property`
@@ -113,17 +108,19 @@ class _once[T]:  # noqa: N801 - used like `property`
             return cached[self._name]  # type: ignore[no-any-return]
 
 
-def _repository(module: str, name: str, *, uses_peewee: bool = True) -> Any:
-    """Return a property for the repository of this name, which is imported at its first use.
+def _repository[T](
+    kind: Callable[[], Callable[[Database], T]], *, uses_peewee: bool = True
+) -> _once[T]:
+    """Return a property for a repository; `kind` returns its class, and thereby imports it.
 
     Those that a plain send needs do not import peewee for it.
     """
 
-    def make(store: Store | Traffic) -> Any:
+    def make(store: Store | Traffic) -> T:
         database = store._database  # noqa: SLF001
         if uses_peewee:
             _ = database.compiler  # first: the driver decides what peewee imports
-        return getattr(import_module(f"flowctl.{module}"), name)(database)
+        return kind()(database)
 
     return _once(make)
 
@@ -135,68 +132,68 @@ class Traffic:
         self._database = database
         self.opening = opening
 
-    recorder: Recorder = _repository("state.calls.commit", "Recorder")
+    recorder = _repository(lambda: Recorder)
     """Records the starts and outcomes of calls."""
-    calls: Calls = _repository("state.calls.calls", "Calls")
+    calls = _repository(lambda: Calls)
     """Recorded calls and their results."""
-    rates: CallRates = _repository("state.calls.call_rates", "CallRates")
+    rates = _repository(lambda: CallRates)
     """The throughput of sockets."""
-    starts: CallStarts = _repository("state.calls.call_starts", "CallStarts")
+    starts = _repository(lambda: CallStarts)
     """The starts of calls that must not start twice."""
-    runs: Runs = _repository("state.calls.runs", "Runs")
+    runs = _repository(lambda: Runs)
     """The state of runs."""
-    run_search: RunSearch = _repository("state.calls.run_search", "RunSearch")
+    run_search = _repository(lambda: RunSearch)
     """Runs by their unfinished work."""
-    branches: RunBranches = _repository("state.calls.run_branches", "RunBranches")
+    branches = _repository(lambda: RunBranches)
     """The calls of large runs, piece by piece."""
-    parts: PartCounts = _repository("state.calls.part_counts", "PartCounts")
+    parts = _repository(lambda: PartCounts)
     """The progress of their lists."""
-    previous_queues: PreviousQueues = _repository("state.calls.former_records", "PreviousQueues")
+    previous_queues = _repository(lambda: PreviousQueues)
     """Queues in which messages of 0.6.0 may wait."""
-    outbox: Outbox = _repository("state.calls.outbox", "Outbox")
+    outbox = _repository(lambda: Outbox)
     """Messages that the broker has not confirmed."""
-    joins: Joins = _repository("state.calls.joins", "Joins")
+    joins = _repository(lambda: Joins)
     """Values that wait in joins and gathers."""
-    left_values: LeftValues = _repository("state.calls.left_values", "LeftValues")
+    left_values = _repository(lambda: LeftValues)
     """Values that waited in a join when its socket was removed."""
-    held: HeldCalls = _repository("state.calls.held_calls", "HeldCalls")
+    held = _repository(lambda: HeldCalls)
     """Calls that wait for their partition, their turn or a decision."""
-    partitions: Partitions = _repository("state.calls.partitions", "Partitions")
+    partitions = _repository(lambda: Partitions)
     """Decides which held call of a socket with a limit, `fair` or `debounce` runs next."""
-    approvals: Approvals = _repository("state.calls.approvals", "Approvals")
+    approvals = _repository(lambda: Approvals)
     """Decisions about the calls that approvals hold."""
-    streams: Streams = _repository("state.calls.streams", "Streams")
+    streams = _repository(lambda: Streams)
     """Values that streams have passed on."""
-    entries: TaskEntries = _repository("state.calls.task_entries", "TaskEntries")
+    entries = _repository(lambda: TaskEntries)
     """What the result backend for Celery stores beside the records of calls."""
-    waits: Waits = _repository("state.calls.waits", "Waits")
+    waits = _repository(lambda: Waits)
     """One view of held calls, values in joins and timers."""
-    owners: CallOwners = _repository("state.calls.call_owners", "CallOwners")
+    owners = _repository(lambda: CallOwners)
     """Which worker runs a call, and the messages of long calls."""
-    canvases: OpenCanvases = _repository("state.calls.open_canvases", "OpenCanvases")
+    canvases = _repository(lambda: OpenCanvases)
     """Canvases that have not ended, and the steps that they still need."""
-    cancels: Cancels = _repository("state.calls.cancels", "Cancels")
+    cancels = _repository(lambda: Cancels)
     """Cancelled calls, canvases and runs."""
-    tag_requests: TagRequests = _repository("state.calls.tag_requests", "TagRequests")
+    tag_requests = _repository(lambda: TagRequests)
     """Cancellations and deletions by tags that are not complete yet."""
-    keys: ReusedKeys = _repository("state.calls.reused_keys", "ReusedKeys")
+    keys = _repository(lambda: ReusedKeys)
     """Keys that are used again after a cancellation."""
-    restarts: RestartedKeys = _repository("state.calls.restarted_keys", "RestartedKeys")
+    restarts = _repository(lambda: RestartedKeys)
     """Keys that start again after a failure or a cancellation, if the send requests that."""
-    settlements: Settlements = _repository("state.calls.settlements", "Settlements")
+    settlements = _repository(lambda: Settlements)
     """Which failures were retried, replayed, restarted or given up."""
-    successors: Successors = _repository("state.calls.successors", "Successors")
+    successors = _repository(lambda: Successors)
     """Stores the new runs of restarts and replays."""
-    retries: RetriedCalls = _repository("state.calls.retried_calls", "RetriedCalls")
+    retries = _repository(lambda: RetriedCalls)
     """Reopens calls whose messages are sent again."""
-    recent_failures: RecentFailures = _repository("state.calls.recent_failures", "RecentFailures")
-    silent_failures: SilentFailures = _repository("state.calls.silent_failures", "SilentFailures")
+    recent_failures = _repository(lambda: RecentFailures)
+    silent_failures = _repository(lambda: SilentFailures)
     """Finds failed calls without a dead letter."""
-    deadlines: Deadlines = _repository("state.calls.canvas_deadlines", "Deadlines")
+    deadlines = _repository(lambda: Deadlines)
     """The deadlines of parts of compositions."""
-    dropped_steps: DroppedSteps = _repository("state.calls.dropped_steps", "DroppedSteps")
+    dropped_steps = _repository(lambda: DroppedSteps)
     """Steps that wait for a worker, although their part is closed."""
-    unrun_calls: UnrunCalls = _repository("state.calls.unrun_calls", "UnrunCalls")
+    unrun_calls = _repository(lambda: UnrunCalls)
     """Ends calls that no worker records."""
 
     def preload(self) -> None:
@@ -246,88 +243,84 @@ class Store:
         self._shared = shared
         self._limited: dict[tuple[tuple[str, ...], bool], Store] = {}
 
-    flows: Flows = _repository("state.networks.flows", "Flows")
+    flows = _repository(lambda: Flows)
     """The desired state: networks, processors, sockets, plugs."""
-    sockets: SocketReader = _repository(
-        "state.networks.socket_reader", "SocketReader", uses_peewee=False
-    )
+    sockets = _repository(lambda: SocketReader, uses_peewee=False)
     """Sockets with their tasks."""
-    rollouts: Rollouts = _repository("state.networks.rollouts", "Rollouts")
+    rollouts = _repository(lambda: Rollouts)
     """New versions that run beside the previous ones."""
-    fleet: Fleets = _repository("state.fleet.fleet", "Fleets")
+    fleet = _repository(lambda: Fleets)
     """Nodes, agents, deployments, workers."""
-    upgrades: Upgrades = _repository("state.fleet.upgrades", "Upgrades")
+    upgrades = _repository(lambda: Upgrades)
     """Requests to replace the workers of an earlier release."""
-    hosts: Hosts = _repository("state.fleet.hosts", "Hosts")
+    hosts = _repository(lambda: Hosts)
     """The hosts of `flowctl host`, with their SSH addresses."""
-    backups: BackupRecords = _repository("state.backup.backup_records", "BackupRecords")
+    backups = _repository(lambda: BackupRecords)
     """The last good backups."""
-    schedulers: Schedulers = _repository("state.fleet.schedulers", "Schedulers")
+    schedulers = _repository(lambda: Schedulers)
     """The leading scheduler and the standbys."""
-    worker_reports: WorkerReports = _repository("state.calls.worker_reports", "WorkerReports")
+    worker_reports = _repository(lambda: WorkerReports)
     """The cancellations and plugs that each worker has read, and its release."""
-    timers: Timers = _repository("state.calls.timers", "Timers")
+    timers = _repository(lambda: Timers)
     """Messages that wait for a delay or a retry."""
-    queue_traits: QueueTraits = _repository("state.networks.queue_traits", "QueueTraits")
+    queue_traits = _repository(lambda: QueueTraits)
     """The priorities and expiries that senders have used in each queue."""
-    replication: Replication = _repository("state.backends.replication", "Replication")
+    replication = _repository(lambda: Replication)
     """The state of the Postgres servers and their standbys."""
-    durability: Durability = _repository("state.backends.durability", "Durability")
+    durability = _repository(lambda: Durability)
     """What a commit waits for."""
-    events: Events = _repository("state.records.events", "Events")
+    events = _repository(lambda: Events)
     """Recorded events."""
-    tags: Tags = _repository("state.records.tags", "Tags")
+    tags = _repository(lambda: Tags)
     """Tags of runs."""
-    call_totals: CallTotals = _repository("state.records.call_totals", "CallTotals")
+    call_totals = _repository(lambda: CallTotals)
     """Numbers of ended calls by processor."""
-    call_samples: CallSamples = _repository("state.calls.call_samples", "CallSamples")
+    call_samples = _repository(lambda: CallSamples)
     """Random samples of recorded calls."""
-    failure_groups: FailureGroups = _repository("state.calls.failure_groups", "FailureGroups")
+    failure_groups = _repository(lambda: FailureGroups)
     """Numbers of failed calls by socket and exception."""
-    learned_sends: LearnedSends = _repository("state.records.learned_sends", "LearnedSends")
+    learned_sends = _repository(lambda: LearnedSends)
     """Which socket sends to which."""
-    schedules: Schedules = _repository("state.fleet.schedules", "Schedules")
+    schedules = _repository(lambda: Schedules)
     """Declared and run-time schedules."""
-    scheduling: Scheduling = _repository("state.fleet.scheduling", "Scheduling")
+    scheduling = _repository(lambda: Scheduling)
     """Lease of the leader, fired schedules, samples."""
-    journal: Journal = _repository("state.networks.journal", "Journal")
+    journal = _repository(lambda: Journal)
     """Changes by users."""
-    alerts: Alerts = _repository("features.alerts.storage.alerts", "Alerts")
+    alerts = _repository(lambda: Alerts)
     """Raised alerts and their rules."""
-    requests: Requests = _repository("state.requests.requests", "Requests")
+    requests = _repository(lambda: Requests)
     """Requests to agents, workers and the scheduler, and their responses."""
-    renaming: Renaming = _repository("state.renames.renaming", "Renaming")
+    renaming = _repository(lambda: Renaming)
     """New names for networks and processors, and the history of all names."""
-    retention: Retention = _repository("state.records.retention", "Retention")
+    retention = _repository(lambda: Retention)
     """Retention times."""
-    values: StoredValues = _repository("state.records.stored_values", "StoredValues")
+    values = _repository(lambda: StoredValues)
     """Large values that messages refer to, and their stores."""
-    dumps: Dumps = _repository("state.backup.dumps", "Dumps")
+    dumps = _repository(lambda: Dumps)
     """Dumps of all tables."""
-    sent_messages: SentMessages = _repository("state.requests.sent_messages", "SentMessages")
+    sent_messages = _repository(lambda: SentMessages)
     """Messages that are sent while a backup is made."""
-    erasure: CopyErasure = _repository("state.db.copy_erasure", "CopyErasure")
+    erasure = _repository(lambda: CopyErasure)
     """What deleted copies in environments have left."""
-    environments: Environments = _repository(
-        "state.db.environments", "Environments", uses_peewee=False
-    )
+    environments = _repository(lambda: Environments, uses_peewee=False)
     """Which networks are copies."""
-    secrets: Secrets = _repository("state.networks.secret", "Secrets")
+    secrets = _repository(lambda: Secrets)
     """Encrypted secrets of functions."""
-    project_files: ProjectFiles = _repository("state.networks.project_files", "ProjectFiles")
+    project_files = _repository(lambda: ProjectFiles)
     """The files of uploaded projects."""
-    library: Library = _repository("state.networks.library", "Library")
+    library = _repository(lambda: Library)
     """Library entries that users added."""
-    tokens: Tokens = _repository("state.accounts.tokens", "Tokens")
+    tokens = _repository(lambda: Tokens)
     """Tokens of the HTTP API."""
-    accounts: Accounts = _repository("state.accounts.accounts", "Accounts", uses_peewee=False)
+    accounts = _repository(lambda: Accounts, uses_peewee=False)
     """Accounts that the server authenticates."""
-    connections: Connections = _repository("state.backends.connections", "Connections")
+    connections = _repository(lambda: Connections)
     """The connections that the server allows."""
-    disk_space: DiskSpace = _repository("state.disk_space", "DiskSpace")
+    disk_space = _repository(lambda: DiskSpace)
     """The unused space in a database file."""
-    _schema: Schema = _repository("state.schema", "Schema")
-    _versions: Schema = _repository("state.schema", "Schema", uses_peewee=False)
+    _schema = _repository(lambda: Schema)
+    _versions = _repository(lambda: Schema, uses_peewee=False)
     """The same, only for reading the version of the schema and the revision."""
 
     @_once
