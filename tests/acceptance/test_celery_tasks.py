@@ -33,6 +33,7 @@ from flowctl.portable.celery.names import call_id_of, own_call_id, task_id_of
 from flowctl.services.calls.publishing import publish
 from tests.support.cluster import TIMEOUT, Cluster, until
 from tests.support.cluster_fixtures import start_cluster
+from tests.support.forks import forking_with_threads
 
 MODULE = "celery_tasks_app"
 RECIPE = f"""
@@ -496,7 +497,8 @@ def test_groups_threads_and_forks_send(tasks: Any, tmp_path: Path) -> None:
     with ThreadPoolExecutor(4) as threads:
         list(threads.map(send, range(200, 220)))
     child = multiprocessing.get_context("fork").Process(target=send, args=(220,))
-    child.start()
+    with forking_with_threads():
+        child.start()
     child.join()
     expected = sorted(f"({number},)" for number in range(221))
     until(lambda: sorted(lines(tmp_path / "notes")) == expected, "each has run once")
