@@ -1,7 +1,4 @@
-"""The root of the command line: global options and the handler of all errors.
-
-Annotations are not postponed here: typer would evaluate their text four times at each start.
-"""
+"""The root of the command line: global options and the handler of all errors."""
 
 import os
 import sys

@@ -161,10 +161,11 @@ def test_tables_match_the_models(store: Store) -> None:
     assert {
         name: believed[name] - dumped[name] for name in dumped if believed[name] - dumped[name]
     } == {}
-    assert {name: columns for name, columns in extra.items() if columns} in (
-        {},
-        {"event": {"written_by"}},
-    )
+    extra["event"].discard("written_by")  # only Postgres has it
+    # Workers of the previous release still write this column.
+    assert {name: columns for name, columns in extra.items() if columns} == {
+        "worker_report": {"release_expires_at"}
+    }
 
 
 @pytest.mark.slow

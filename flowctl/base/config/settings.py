@@ -61,12 +61,12 @@ DEFAULTS = {
 _LISTS = frozenset({"adaptors", "allowed_sources", "allowed_users"})
 """Settings whose items are separated by spaces or line ends."""
 
-_IN_QUERY = re.compile(r"(?i)([?&]\w*(?:password|secret|token|key)=)[^&#]*")
-_PASSWORD = re.compile(r"(://[^:/?#@]*:)[^/?#]*@")
-_UNQUOTED = re.compile(r"(://[^:/?#@]*:)(?!\d+[/?#]).*@")  # unescaped special characters
-_NO_PORT = re.compile(r"(://[^/?#@\[]*:)(?!\d*(?:[/?#]|$))[^/?#]*")  # no host
-_HOSTS = re.compile(r"\w+://[\w.-]+(?::\d+)?(?:,[\w.-]+(?::\d+)?)+(?:[/?][^@]*)?")  # no user
-_URL_IN_TEXT = re.compile(r"""\b\w+://(?:(?!\b\w+://)[^\s"<>])+(?<![',;)\]}])""")
+_IN_QUERY = r"(?i)([?&]\w*(?:password|secret|token|key)=)[^&#]*"
+_PASSWORD = r"(://[^:/?#@]*:)[^/?#]*@"
+_UNQUOTED = r"(://[^:/?#@]*:)(?!\d+[/?#]).*@"  # unescaped special characters
+_NO_PORT = r"(://[^/?#@\[]*:)(?!\d*(?:[/?#]|$))[^/?#]*"  # no host
+_HOSTS = r"\w+://[\w.-]+(?::\d+)?(?:,[\w.-]+(?::\d+)?)+(?:[/?][^@]*)?"  # no user
+_URL_IN_TEXT = r"""\b\w+://(?:(?!\b\w+://)[^\s"<>])+(?<![',;)\]}])"""
 """It ends before the next URL of a list, and before closing quotes and brackets."""
 Layer = tuple[Mapping[str, str], str]
 """Values by name, and their origin."""
@@ -297,13 +297,13 @@ def redact(url: str) -> str:
     >>> redact("amqp://me:secret"), redact("amqp://[::1]:5672/")
     ('amqp://me:***', 'amqp://[::1]:5672/')
     """
-    url = _IN_QUERY.sub(r"\1***", url)
-    if _HOSTS.fullmatch(url):
+    url = re.sub(_IN_QUERY, r"\1***", url)
+    if re.fullmatch(_HOSTS, url):
         return url
-    shown = _PASSWORD.sub(r"\1***@", url)
+    shown = re.sub(_PASSWORD, r"\1***@", url)
     if shown == url:
-        shown = _UNQUOTED.sub(r"\1***@", url)
-    return shown if shown != url else _NO_PORT.sub(r"\1***", url)
+        shown = re.sub(_UNQUOTED, r"\1***@", url)
+    return shown if shown != url else re.sub(_NO_PORT, r"\1***", url)
 
 
 def redact_urls(text: str) -> str:
@@ -317,7 +317,7 @@ def redact_urls(text: str) -> str:
         # Without a login or a query, `redact` would take a placeholder for a port for a password.
         return redact(url) if "@" in url or "=" in url else url
 
-    return _URL_IN_TEXT.sub(lambda match: redacted(match[0]), text)
+    return re.sub(_URL_IN_TEXT, lambda match: redacted(match[0]), text)
 
 
 class _Sources(Struct, frozen=True):

@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from flowctl.base.text.terminal_text import without_sequences
+lazy from flowctl.base.text.terminal_text import without_sequences
 
 NOTHING = "-"
 """The text of an empty cell."""
@@ -109,10 +109,10 @@ def without_address(text: str) -> str:
     >>> without_address("not done: postgresql://h/flow: Connection refused")
     'not done: Connection refused'
     """
-    return _URL.sub("", text)
+    return re.sub(_URL, "", text)
 
 
-_URL = re.compile(r"\b\w+://\S+\s+")
+_URL = r"\b\w+://\S+\s+"
 
 
 def plain(value: object) -> str:
@@ -193,13 +193,13 @@ def number_of(text: str) -> float | None:
     >>> number_of("1.2k"), number_of("30s"), number_of("2GiB"), number_of("many")
     (1200.0, 30.0, 2147483648.0, None)
     """
-    match = _NUMBER.fullmatch(text.strip())
+    match = re.fullmatch(_NUMBER, text.strip())
     if not match or match[2] not in _UNITS:
         return None
     return float(match[1]) * _UNITS[match[2]]
 
 
-_NUMBER = re.compile(r"([-+]?\d+(?:\.\d+)?)\s*([A-Za-zµ%]*)")
+_NUMBER = r"([-+]?\d+(?:\.\d+)?)\s*([A-Za-zµ%]*)"
 _UNITS = {
     "": 1.0,
     "%": 1.0,

@@ -29,7 +29,6 @@ from flowctl.cli.frame.parameters import OfTask, RanBy, Since, Tagged, Targets, 
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.watch import watch
 from flowctl.errors import InvalidInput
-from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.output.presenters import kinds
@@ -40,10 +39,11 @@ from flowctl.output.render.basics.layouts import FILE as LAYOUTS
 from flowctl.output.render.basics.layouts import Layouts, layouts_of
 from flowctl.output.render.basics.table import Table
 from flowctl.output.render.networks import flow_tables as flow_views
-from flowctl.output.render.networks import network_tree
-from flowctl.recipe.syntax.times import moment
 from flowctl.services.control import Control
+lazy from flowctl.model.calls.call_queries import CallFilter
 lazy from flowctl.output.presenters import empty_listing
+lazy from flowctl.output.render.networks import network_tree
+lazy from flowctl.recipe.syntax.times import moment
 lazy from flowctl.services.networks import networks, sockets
 lazy from flowctl.services.records.call_selectors import selecting
 

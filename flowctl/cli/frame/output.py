@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 _COLORS = {Tone.GOOD: "32", Tone.WARN: "33", Tone.BAD: "31", Tone.DIM: "90"}
 _MIN_LAST_COLUMN_WIDTH = 20
 RAISE_LIMIT = "--limit shows more"
-_NON_ASCII = re.compile(r"[^\x00-\x7f]")
+_NON_ASCII = r"[^\x00-\x7f]"
 """Non-ASCII characters; in JSON and YAML output they occur only in quoted text."""
 
 
@@ -68,7 +68,7 @@ def emit_json(text: str) -> None:
     """Write JSON to stdout; escape control characters and, without UTF-8, all non-ASCII ones."""
     note_handled("-o json", "-o jsonl")
     encodable = (
-        _NON_ASCII.sub(lambda match: json.dumps(match[0])[1:-1], text)
+        re.sub(_NON_ASCII, lambda match: json.dumps(match[0])[1:-1], text)
         if not is_utf8(sys.stdout)
         else text
     )
@@ -81,7 +81,7 @@ def emit_yaml(text: str) -> None:
     emit(
         text
         if is_utf8(sys.stdout)
-        else _NON_ASCII.sub(lambda match: f"\\U{ord(match[0]):08x}", text)
+        else re.sub(_NON_ASCII, lambda match: f"\\U{ord(match[0]):08x}", text)
     )
 
 
@@ -454,13 +454,16 @@ def _cell(text: str, width: int) -> str:
     return f"{text[: width - 1]}…" if 0 < width < len(text) else text
 
 
-_STATUS = re.compile(rf"(?<![\w./-])({'|'.join(STATUS_TONES)})(?![\w./-])")
+_STATUS = rf"(?<![\w./-])({'|'.join(STATUS_TONES)})(?![\w./-])"
 
 
 def colorize_status(line: str) -> str:
     """Return a line with the first status word in it coloured."""
-    return _STATUS.sub(
-        lambda match: f"\x1b[{_COLORS[STATUS_TONES[match[1]]]}m{match[1]}\x1b[0m", line, count=1
+    return re.sub(
+        _STATUS,
+        lambda match: f"\x1b[{_COLORS[STATUS_TONES[match[1]]]}m{match[1]}\x1b[0m",
+        line,
+        count=1,
     )
 
 

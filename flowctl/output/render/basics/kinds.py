@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from flowctl.errors import InvalidInput
-from flowctl.model.networks.naming import nearest
+lazy from flowctl.model.networks.naming import nearest
 
 KINDS: dict[str, tuple[str, ...]] = {
     "network": ("networks", "net", "nets", "app", "apps"),
