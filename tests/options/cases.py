@@ -371,7 +371,7 @@ ELSEWHERE = {
     "resident leave": "--purge",
     **{
         f"resident {name}": ""
-        for name in ("try", "look", "daemons", "passwd", "halt", "timer", "backup")
+        for name in ("try", "check", "look", "daemons", "passwd", "halt", "timer", "backup")
     },
 }
 """The commands and options whose effect needs daemons, servers, hosts, a terminal or imported code.

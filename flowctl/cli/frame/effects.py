@@ -78,7 +78,7 @@ EFFECTS = {
         "host status, service status, store ls, token ls, user ls",
         document="dev, library show, import, db check|json, config path, context show, user show, "
         "whoami, version, resident look|daemons|try",
-        text="demo, completion, help",
+        text="demo, completion, help, resident check",
     ),
     **_declare(
         Changes.NEW,

@@ -19,17 +19,19 @@ from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.handled_options import note_handled
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput, NotFound, Refused
-from flowctl.services.control import Control, open_control, without_cluster
-from flowctl.services.outages import sending
 lazy from flowctl.base.text import texts
 lazy from flowctl.services import object_names
+lazy from flowctl.services.control import Control, open_control, without_cluster
 lazy from flowctl.services.maintenance import database
+lazy from flowctl.services.outages import sending
 lazy from flowctl.services.records import send_warnings
 
 BEFORE_COMMAND = "flowctl.before_command"
 """The key in `ctx.meta` of a function that gets the parsed command before it runs."""
 CONNECT_TIMEOUT = 4.0
 """Seconds to wait for the broker before reporting it as unreachable."""
+type _UseOfControl = Callable[[Control], None]
+"""As an alias, it does not load the services for the field of a dataclass."""
 
 
 @dataclass
@@ -37,7 +39,7 @@ class Session:
     """One run of the command line."""
 
     flags: Flags
-    on_open: Callable[[Control], None] | None = None
+    on_open: _UseOfControl | None = None
     """Called once, when the command first opens the cluster."""
     is_for_cluster: bool = False
     """Whether the command ignores the environment, since its objects belong to no network."""
@@ -72,7 +74,7 @@ class Session:
     def control(
         self,
         *,
-        prepare: Callable[[Control], None] | None = None,
+        prepare: _UseOfControl | None = None,
         timeout: float = 0.0,
         allow_newer: bool = False,
         allow_older: bool = False,
