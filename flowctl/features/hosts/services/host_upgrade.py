@@ -130,7 +130,7 @@ class Upgrade:
                 self._record(outcome)
 
         # This version cannot read an older database, whose daemons had to be stopped anyway.
-        if present >= max(schema.needs(name) for _, name in schema.migrations()):
+        if present >= schema.previous_version():
             self._check_apps()
 
     def _check_apps(self) -> None:
