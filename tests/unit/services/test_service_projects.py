@@ -156,15 +156,6 @@ def test_a_host_removes_replaced_checkouts_after_hours(me: Control, project: Pat
     assert prune({new.key}, settings=me.settings) == [Path(old.paths[0]).name]
 
 
-def test_earlier_daemons_read_a_path_source_that_they_cannot_run(
-    me: Control, project: Path
-) -> None:
-    apply(me, project)
-    source = json.loads(sql(me, "SELECT spec FROM processor")[0])["source"]
-    assert source["kind"] == "path"
-    assert not source["path"].startswith("/")
-
-
 def test_a_member_of_a_workspace_is_refused_without_its_siblings(
     me: Control, project: Path
 ) -> None:

@@ -37,3 +37,4 @@ def test_many_rows_are_inserted_whole_and_in_order() -> None:
     for some in rows[:3], rows:
         driver.insert(connection.cursor(), "word", columns, some, "ON CONFLICT DO NOTHING")
     assert connection.execute("SELECT * FROM word ORDER BY rowid").fetchall() == rows
+    connection.close()

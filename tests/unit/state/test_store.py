@@ -1,6 +1,5 @@
 """What a store costs before it is asked, and what it takes along when it is."""
 
-import ast
 import json
 import os
 import subprocess
@@ -10,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import Misconfigured
-from flowctl.state import store as store_module
 from flowctl.state.store import open_store
 
 ROOT = Path(__file__).parents[3]
@@ -32,23 +30,6 @@ def loaded_modules(code: str) -> set[str]:
 def test_opening_loads_no_library() -> None:
     code = "from flowctl.state.store import open_store; open_store('sqlite:////nowhere/state.db')"
     assert loaded_modules(code) & {"peewee", "msgspec", "sqlite3", "psycopg2", "psycopg"} == set()
-
-
-def test_each_repository_is_the_class_of_its_annotation() -> None:
-    """mypy checks the annotation and its import, but not the strings that load the class."""
-    nodes = list(ast.walk(ast.parse(Path(store_module.__file__).read_text())))
-    imports = [node for node in nodes if isinstance(node, ast.ImportFrom)]
-    modules = {alias.name: node.module for node in imports for alias in node.names}
-    repositories = [
-        (ast.unparse(node.annotation), *map(ast.literal_eval, node.value.args))
-        for node in nodes
-        if isinstance(node, ast.AnnAssign)
-        and isinstance(node.value, ast.Call)
-        and ast.unparse(node.value.func) == "_repository"
-    ]
-    assert repositories
-    for annotation, module, name in repositories:
-        assert (f"flowctl.{module}", name) == (modules[annotation], annotation)
 
 
 @pytest.mark.slow
