@@ -18,13 +18,6 @@ from .wire import EMIT
 OFFERED = ("plugs", "output", "routes", "context", "emit")
 """Parameters with these names are filled by the executor, never from the input."""
 
-_SIGNATURE: dict[str, Any] = {}
-if sys.version_info >= (3, 14):
-    from annotationlib import Format
-
-    # Annotations may name types that are imported only under TYPE_CHECKING.
-    _SIGNATURE["annotation_format"] = Format.FORWARDREF
-
 
 class Task:
     """A function, and how its parameters are filled."""
@@ -106,8 +99,10 @@ def replacing_none(parameters: list[inspect.Parameter]) -> str:
 
 def parameters_of(function: Callable[..., Any]) -> list[inspect.Parameter]:
     """Return the parameters of a function."""
+    from flowctl.portable.formats.function_signatures import signature_of  # not importable earlier
+
     try:
-        return list(inspect.signature(function, **_SIGNATURE).parameters.values())
+        return list(signature_of(function).parameters.values())
     except (TypeError, ValueError):  # some functions written in C have no signature
         return [inspect.Parameter("args", inspect.Parameter.VAR_POSITIONAL)]
 

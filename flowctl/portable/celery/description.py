@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import re
 from collections import defaultdict
 from collections.abc import Iterable
@@ -18,6 +17,7 @@ from flowctl.portable.celery.names import OTHER_TASKS, name_of
 from flowctl.portable.celery.other_brokers import overriding_url
 from flowctl.portable.celery.support import Harmless
 from flowctl.portable.django_settings import django_settings
+from flowctl.portable.formats.function_signatures import signature_of
 
 _SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600}
 _QUEUE_SETTING = re.compile(r".*CELERY.*_QUEUE(?:_NAME)?")
@@ -118,8 +118,8 @@ def _add_tasks(layout: Layout, routed: dict[Any, str]) -> list[str]:
 
 def _may_get_secrets(task: Any) -> bool:
     try:
-        return any(map(_SECRET.search, inspect.signature(task.run).parameters))
-    except (TypeError, ValueError, NameError):
+        return any(map(_SECRET.search, signature_of(task.run).parameters))
+    except (TypeError, ValueError):
         return False
 
 

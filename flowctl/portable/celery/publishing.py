@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import base64
-import inspect
 import json
 import logging
 from datetime import datetime
@@ -27,6 +26,7 @@ from flowctl.portable.celery.messages import (
 )
 from flowctl.portable.celery.names import priority_of, socket_of
 from flowctl.portable.formats import json_values
+from flowctl.portable.formats.function_signatures import signature_of
 from flowctl.portable.formats.references import LARGE
 from flowctl.portable.tasks.durations import to_delay
 
@@ -72,8 +72,8 @@ class TaskMessage(NamedTuple):
 def parameters_of(task: Any) -> tuple[str, ...]:
     """Return the names of the parameters of a task that take positional arguments."""
     try:
-        parameters = inspect.signature(task.run).parameters.values()
-    except (TypeError, ValueError, NameError):
+        parameters = signature_of(task.run).parameters.values()
+    except (TypeError, ValueError):
         return ()
     return tuple(
         parameter.name

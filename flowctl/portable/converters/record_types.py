@@ -7,7 +7,6 @@ sender tries this first: it refuses a value that would change, and warns of part
 from __future__ import annotations
 
 import dataclasses
-import inspect
 import json
 import reprlib
 import typing
@@ -18,6 +17,7 @@ from typing import Any
 from flowctl.portable.converters import unknown_fields
 from flowctl.portable.converters.differences import differences, field_names, is_changed
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
+from flowctl.portable.formats.function_signatures import signature_of
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.formats.unset_marks import UNSET
 
@@ -285,7 +285,7 @@ def _warn_of_attributes(value: Any, arrived: Any) -> None:
     for name, attribute in getattr(value, "__dict__", {}).items():
         if name in fields or isinstance(getattr(cls, name, None), cached_property):
             continue
-        if name.startswith("_") and inspect.signature(cls).parameters.keys() <= fields:
+        if name.startswith("_") and signature_of(cls).parameters.keys() <= fields:
             continue
         if any(differences(attribute, getattr(arrived, name, None))):
             warn_sender(

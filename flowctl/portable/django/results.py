@@ -16,6 +16,7 @@ from django.utils import timezone
 from flowctl.portable.celery.messages import as_arguments, unpack_arguments
 from flowctl.portable.django.api import base
 from flowctl.portable.django.messages import DJANGO, OPTIONS, Attempt, TaskState
+from flowctl.portable.formats.function_signatures import signature_of
 
 
 class UnknownTask(LookupError):
@@ -51,7 +52,7 @@ def find_task(path: str) -> Any:
 
 def parameters_of(task: Any) -> list[inspect.Parameter]:
     """Return the parameters that senders fill."""
-    return list(inspect.signature(task.func).parameters.values())[int(task.takes_context) :]
+    return list(signature_of(task.func).parameters.values())[int(task.takes_context) :]
 
 
 def result_of(call_id: str, state: TaskState, form: dict[str, Any]) -> Any:

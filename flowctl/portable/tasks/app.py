@@ -29,6 +29,7 @@ from flowctl.portable.converters.conversion import ANY, FAILURE, list_of
 from flowctl.portable.converters.record_types import check_names, convert_each
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.formats.failure_values import Failure
+from flowctl.portable.formats.function_signatures import signature_of
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.approvals import PROCESSOR, Approval, Approved
 from flowctl.portable.tasks.compositions import Composable, Composition, refuse_endless, refuse_text
@@ -810,7 +811,7 @@ def _checked_hook(hook: Any, *parameters: str) -> Any:
     name = getattr(hook, "__name__", repr(hook))
     try:
         with suppress(ValueError):  # some functions written in C have no signature
-            inspect.signature(hook, follow_wrapped=False).bind(*parameters)
+            signature_of(hook, follow_wrapped=False).bind(*parameters)
     except TypeError:
         raise TypeError(f"the hook must be callable as {name}({', '.join(parameters)})") from None
     if not parameters and (inspect.isgeneratorfunction(hook) or inspect.isasyncgenfunction(hook)):

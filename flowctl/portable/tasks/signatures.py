@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import inspect
 import json
-import sys
 import types
 import typing
 from collections import abc, defaultdict
@@ -21,6 +20,7 @@ from flowctl.portable.converters.definitions import inline_root
 from flowctl.portable.converters.record_types import check_names, convert_each, hints
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.formats.failure_values import Failure
+from flowctl.portable.formats.function_signatures import signature_of
 from flowctl.portable.formats.unset_marks import UNSET
 from flowctl.portable.tasks.compositions import Composition
 
@@ -32,12 +32,6 @@ _POSITIONAL = (_Parameter.POSITIONAL_ONLY, _Parameter.POSITIONAL_OR_KEYWORD)
 _STREAMS = (abc.Iterable, abc.Iterator, abc.Generator)
 _STREAMS += (abc.AsyncIterable, abc.AsyncIterator, abc.AsyncGenerator)  # type: ignore[assignment]
 _BATCHES = (list, abc.Sequence, abc.Collection, abc.Iterable)
-_FORMAT: dict[str, Any] = {}
-if sys.version_info >= (3, 14):
-    from annotationlib import Format
-
-    # Annotations may name types that are imported only under TYPE_CHECKING.
-    _FORMAT["annotation_format"] = Format.FORWARDREF
 
 
 class Signature:
@@ -59,7 +53,7 @@ class Signature:
     ) -> None:
         self._is_batch = is_batch
         self._is_typed = is_typed
-        declared = inspect.signature(function, **_FORMAT)
+        declared = signature_of(function)
         inner = inspect.unwrap(function)
         self._globals = getattr(inner, "__globals__", {})
         all_parameters = list(declared.parameters.values())[skipped:]
@@ -276,7 +270,7 @@ def _has_positional_wrapper(
 
     def accepts(count: int, names: list[str]) -> bool:
         try:
-            of_wrapper = inspect.signature(function, follow_wrapped=False, **_FORMAT)
+            of_wrapper = signature_of(function, follow_wrapped=False)
             of_wrapper.bind(*range(skipped + count), **dict.fromkeys(names))
         except (TypeError, ValueError):  # the latter if it is written in C
             return False
