@@ -49,7 +49,7 @@ def check(control: Control, earlier_version: str) -> Iterator[FlowError]:
             if is_moving and _needs_import(assignment, environment):
                 _import(control, assignment, environment)
         except FlowError as error:
-            yield _explain(name, error, assignment, earlier_version)
+            yield _explain(name, error, assignment, earlier_version, _applier(control))
         else:
             for line in environment.note.splitlines():
                 _print(f"warning: {name}: {line}")
@@ -105,7 +105,7 @@ def _needs_import(assignment: Assignment, environment: BuiltEnvironment) -> bool
 
 
 def _import(control: Control, assignment: Assignment, environment: BuiltEnvironment) -> None:
-    """Start an executor as a worker would, and end it when it is ready for calls."""
+    """Start an executor as a worker would, but without the hooks: the app is running."""
     settings = control.settings
     users = task_users(settings)
     with TemporaryDirectory(prefix="check-", dir=settings.paths.run) as folder:
@@ -119,6 +119,7 @@ def _import(control: Control, assignment: Assignment, environment: BuiltEnvironm
             status=f"{folder}/worker.status",
             commit=environment.commit,
             files=environment.files,
+            imports_only=True,
             token=secrets.token_hex(16),
             secret_keys=str(settings.secret_keys),
             allowed_sources=settings.allowed_sources,
@@ -137,7 +138,15 @@ def _import(control: Control, assignment: Assignment, environment: BuiltEnvironm
             remove_scratch(identity.token)
 
 
-def _explain(name: str, error: FlowError, assignment: Assignment, earlier: str) -> Refused:
+def _applier(control: Control) -> str:
+    """Return the flowctl that can change apps: only that of the database's schema can."""
+    present, required = control.store.schema()
+    return "the earlier flowctl" if present < required else "this flowctl"
+
+
+def _explain(
+    name: str, error: FlowError, assignment: Assignment, earlier: str, applier: str
+) -> Refused:
     spec = assignment.processor.spec
     is_fixed = spec.container.image or spec.interpreter or spec.python[:1].isdigit()
     is_moving = earlier != _OWN_VERSION and not is_fixed
@@ -151,7 +160,7 @@ def _explain(name: str, error: FlowError, assignment: Assignment, earlier: str) 
     place = f"on Python {_OWN_VERSION}" if is_moving else "with the new version"
     return Refused(
         f"{name} would not work {place}: {cause}",
-        remedy=f"{remedy}; apply changes with the earlier flowctl, and repeat this command",
+        remedy=f"{remedy}; apply changes with {applier}, and repeat this command",
     )
 
 

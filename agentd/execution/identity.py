@@ -59,6 +59,8 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     """Folder of the environments and checkouts."""
     cluster_variables: dict[str, str] = {}
     """Select the cluster of the agent; see `agentd.execution.cluster_variables`."""
+    imports_only: bool = False
+    """Whether executors only show that the code loads: no hook or signal of a worker runs."""
     wakeup_pipe: str = msgspec.field(default="", name="bell")
     """Pipe that the agent writes to when an assignment may have changed; empty if there is none."""
 

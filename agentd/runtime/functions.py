@@ -54,6 +54,7 @@ class Python:
         self._limit = int(setup.get("frame_cap") or 0)
         self._batches = setup.get("batches") or ()
         """The names of the functions that take lists."""
+        self._imports_only = bool(setup.get("imports_only"))
         self._tasks: dict[str, Task] = {}
         self._loop: EventLoop | None = None
         self._state: State | None = None
@@ -71,6 +72,9 @@ class Python:
         self._application.prepare()
         django.set_up()
         tasks = [self._show(name) for name in names]
+        if self._imports_only:
+            return tasks
+
         self.sends.tasks = [task.declared for task in self._tasks.values() if task.declared]
         fork_server.serve()
         self.sends.pid = os.getpid()
@@ -190,7 +194,8 @@ class Python:
 
     def stop(self) -> None:
         """Stop the application, and cancel the background tasks of async functions."""
-        self._application.stop()
+        if not self._imports_only:
+            self._application.stop()
         if self._loop is not None:
             self._loop.stop()
         flush()

@@ -49,7 +49,7 @@ def _named_network(app: Any) -> str:
 
 
 class CeleryApplication(Application):
-    """The application of a processor; its worker has started when this is made."""
+    """The application of a processor; its worker starts when this is made."""
 
     _has_stopped = False
     _only: ClassVar[TaskRun | None] = None
@@ -60,13 +60,13 @@ class CeleryApplication(Application):
 
     def __init__(self, host: Host) -> None:
         setup = host.setup
-        is_shared = host.is_shared
         self._host = host
+        self.name = application_of(setup["celery"])
         self.prefix = setup["place"]["prefix"]
         self.frame_cap = int(setup.get("frame_cap") or 0)
         self.may_exit = bool(setup.get("is_executor"))
         """Whether a hard time limit may end the process; not in a local run."""
-        self.has_signal = not is_shared and _can_handle_soft_limit()
+        self.has_signal = not host.is_shared and _can_handle_soft_limit()
         """Whether `SOFT_LIMIT` is handled."""
         self._pid = os.getpid()
 
@@ -76,7 +76,9 @@ class CeleryApplication(Application):
         if "loglevel" in options:
             os.environ[LOG_LEVEL] = logging.getLevelName(options["loglevel"])
         self._worker = Worker(self.app, setup, options)
-        self._worker.start(is_shared=is_shared)
+        if setup.get("imports_only"):
+            return
+        self._worker.start(is_shared=host.is_shared)
 
         # It may have been forked, also for beat.
         self._pid = os.getpid()
@@ -94,7 +96,6 @@ class CeleryApplication(Application):
 
         self._worker.announce()
         host.sends.read_setup(setup)  # it may have become that of beat
-        self.name = application_of(setup["celery"])
 
     def _prepare(self, app: Any) -> None:
         if not self._host.is_shared:  # the applications of a test are left alone

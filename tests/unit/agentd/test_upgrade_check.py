@@ -1,6 +1,7 @@
 """Which apps of a host would not work with this release, found by real builds and executors."""
 
 import sys
+import sysconfig
 from pathlib import Path
 from typing import Any
 
@@ -33,11 +34,11 @@ def apply(control: Control, statement: str = "", *, is_placed: bool = True, **fi
     agent = control.settings.agent
     stores.beat(control.store, agent)
     placed = DeploymentSpec(name="price.here", processor="price", agent=agent, concurrency=1)
+    source = Source(kind=SourceKind.CODE, code=f"{statement}\ndef total(x): return x\n")
     processor = ProcessorSpec(
         name="price",
-        source=Source(kind=SourceKind.CODE, code=f"{statement}\ndef total(x): return x\n"),
         sockets=(SocketSpec(name="total", task="total"),),
-        **fields,
+        **{"source": source, **fields},
     )
     deployments = (placed,) if is_placed else ()
     stores.apply(
@@ -72,6 +73,45 @@ def test_code_is_imported_only_if_it_moves_to_another_python(control: Control) -
     (message,) = messages(control)
     assert "No module named 'cgi'" in message
     assert messages(control, OWN) == []
+
+
+WITH_HOOKS = {
+    "app": """
+from flowctl import App
+app = App("shop")
+app.on_start(lambda: note("start"))
+app.on_stop(lambda: note("stop"))
+@app.task
+def total(x): return x
+""",
+    "celery": """
+from celery import Celery, signals
+app = Celery("shop")
+for name in ("celeryd_init", "worker_init", "worker_ready", "worker_process_init", "worker_shutdown"):
+    getattr(signals, name).connect(lambda name=name, **_: note(name), weak=False)
+@app.task(name="total")
+def total(x): return x
+""",
+}
+
+
+@pytest.mark.parametrize("kind", WITH_HOOKS)
+def test_no_hook_runs_beside_the_running_app(control: Control, tmp_path: Path, kind: str) -> None:
+    notes = tmp_path / "notes"
+    note = f"def note(text): print(text, file=open('{notes}', 'a'), flush=True)\nnote('import')"
+    (tmp_path / "hooked.py").write_text(note + WITH_HOOKS[kind])
+    named = {"celery": "hooked:app"} if kind == "celery" else {"module": "hooked"}
+    source = Source(kind=SourceKind.PATH, path=str(tmp_path), **named)
+    apply(control, source=source, env={"PYTHONPATH": sysconfig.get_path("purelib")})
+
+    assert messages(control) == []
+    assert notes.read_text() == "import\n"
+
+
+def test_the_remedy_names_the_flowctl_that_fits_the_database(control: Control) -> None:
+    apply(control, "import cgi")
+    (error,) = upgrade_check.check(control, "3.11")
+    assert "apply changes with this flowctl" in error.remedy
 
 
 def test_a_processor_that_has_failed_already_is_no_obstacle(control: Control) -> None:
