@@ -15,6 +15,8 @@ from math import inf
 from pathlib import Path
 from typing import Protocol
 
+from flowctl.base.real_datetime import DATETIME
+
 LEAST = 1.0
 """Minimum number of seconds for a reply of a server, even if less time is left."""
 
@@ -30,12 +32,6 @@ elif sys.platform == "win32":
     _since_boot = partial(time.monotonic)
 else:
     _since_boot = partial(time.clock_gettime, time.CLOCK_MONOTONIC)
-
-_DATETIME: list[type[datetime]] = [c for c in datetime.__mro__ if c.__module__ == "datetime"]
-"""The real class, in a list where freezegun does not replace it.
-
-msgspec cannot encode the subclass of freezegun.
-"""
 
 
 class Clock(Protocol):
@@ -56,7 +52,7 @@ class SystemClock:
     def now(self) -> datetime:
         """Return the current time, with time zone UTC."""
         now = datetime.now(UTC)
-        return now if type(now) is _DATETIME[0] else _DATETIME[0].fromisoformat(now.isoformat())
+        return now if type(now) is DATETIME[0] else DATETIME[0].fromisoformat(now.isoformat())
 
     # No wrapper: a worker reads it thirty times for a call.
     monotonic = staticmethod(time.monotonic)

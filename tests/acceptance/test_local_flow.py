@@ -235,6 +235,41 @@ with flowctl.LocalFlow() as flow:
     subprocess.run([sys.executable, "-c", code], cwd=project, check=True)
 
 
+FROZEN_COMPOSITION = """
+import flowctl
+from datetime import date, datetime
+from freezegun import freeze_time
+app = flowctl.App("frozen")
+@app.task
+def double(number: int) -> int: return 2 * number
+@app.task
+def day(moment: datetime) -> date: return moment.date()
+@app.task
+def twice(number: int) -> flowctl.Composition[int]: return double.s(number) | double
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_used_first", [False, True])
+def test_modules_that_freezegun_loads_keep_working(tmp_path: Path, is_used_first: bool) -> None:
+    (tmp_path / "frozen.py").write_text(FROZEN_COMPOSITION)
+    code = f"""
+import datetime
+from frozen import day, flowctl, freeze_time, twice
+def check():
+    with flowctl.LocalFlow():
+        handle = twice.send(1)
+        assert (handle.result(), handle.run_summary().status) == (4, "done")
+        assert day.call(datetime.datetime(2030, 1, 31, 12)) == datetime.date(2030, 1, 31)
+if {is_used_first}:
+    from flowctl.model.calls import call_columns
+with freeze_time("2020-01-01"):
+    check()
+check()
+"""
+    subprocess.run([sys.executable, "-c", code], cwd=tmp_path, check=True)
+
+
 def test_task_can_be_replaced_by_a_mock(tasks: Any) -> None:
     with mock.patch.object(tasks, "charge"), mock.patch.object(tasks, "mail") as mail, LocalFlow():
         tasks.pay.call(Decimal(1))

@@ -8,10 +8,11 @@ that records the result (`state/calls/canvas.py`).
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 from functools import lru_cache
-from typing import Annotated, Union
+from typing import TYPE_CHECKING, Annotated, Union
 
 from msgspec import Struct, structs
 
+from flowctl.base.real_datetime import DATETIME
 from flowctl.model.addresses import (
     NO_QUEUE,
     QueueName,
@@ -91,7 +92,10 @@ class CanvasKeys(Struct, frozen=True, kw_only=True):
     ] = False
 
 
-Time = float | datetime
+if TYPE_CHECKING:
+    Time = float | datetime
+else:
+    Time = float | DATETIME[0]
 """Seconds from the start of a node, or a moment."""
 
 

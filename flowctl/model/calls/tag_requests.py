@@ -7,20 +7,20 @@ only digests of the tags.
 """
 
 from collections.abc import Iterable
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import NamedTuple
 lazy import hashlib
 
 from msgspec import Struct
 
+from flowctl.base.real_datetime import EPOCH
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.tag_spellings import spellings
 from flowctl.model.calls.tags import Selector, split_term
 from flowctl.model.ids import in_network
 
 RULE_PREFIX = "tagged/"
-_EPOCH = datetime.fromtimestamp(0, UTC)
 _MICROSECOND = timedelta(microseconds=1)
 
 
@@ -69,7 +69,7 @@ class TagRule(NamedTuple):
 
     def key(self) -> str:
         """Return the key for the table `dropped`."""
-        micros = (self.at - _EPOCH) // _MICROSECOND
+        micros = (self.at - EPOCH) // _MICROSECOND
         fields = micros, "+".join(sorted(self.digests)), int(self.is_forced), self.spared_run
         return in_network(self.network, RULE_PREFIX + "/".join(map(str, fields)))
 
@@ -77,7 +77,7 @@ class TagRule(NamedTuple):
 def rules_in(keys: Iterable[str]) -> list[TagRule]:
     """Return the rules among the keys of the table `dropped`.
 
-    >>> rule = TagRule("shop", _EPOCH, frozenset(["0f"]), False, "")
+    >>> rule = TagRule("shop", EPOCH, frozenset(["0f"]), False, "")
     >>> rules_in(["call/a1", rule.key(), "tagged/nonsense"]) == [rule]
     True
     """
@@ -88,7 +88,7 @@ def rules_in(keys: Iterable[str]) -> list[TagRule]:
             case ["tagged", micros, digests, forced, run] if (
                 micros.isdecimal() and len(micros) < 18
             ):
-                at = _EPOCH + int(micros) * _MICROSECOND
+                at = EPOCH + int(micros) * _MICROSECOND
                 rules.append(
                     TagRule(network, at, frozenset(digests.split("+")), forced == "1", run)
                 )

@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
 from typing import Any
 
+from flowctl.base.real_datetime import EPOCH
 from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.call_events import BATCH, EMITTED, Attempt, Attempts, Mark, unpack
 from flowctl.model.calls.calls import Event
@@ -24,7 +25,6 @@ CHANNELS = ("task", "log", "data", "state")
 _COVERED_BY_POSTRUN = frozenset({"failed", "retried", "cancelled"})
 _OPEN = (CallStatus.RUNNING, CallStatus.WAITING)
 """States of calls that have not ended: a canvas waits for its steps."""
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def documents(mark: Mark, event: Event) -> Iterator[tuple[Mark, EventDocument]]:
@@ -117,7 +117,7 @@ def _state(event: Event) -> EventDocument:
 
 
 def _iso(micros: int) -> str:
-    return _iso_of(_EPOCH + timedelta(microseconds=micros))
+    return _iso_of(EPOCH + timedelta(microseconds=micros))
 
 
 def _iso_of(moment: datetime) -> str:

@@ -63,8 +63,8 @@ def expected(name: str, value: object) -> Mismatch:
 
 def scalar(cls: type) -> Converter | None:
     """Return the converter of a class without parts; None for other classes."""
-    if cls in _PLAIN:
-        return _PLAIN[cls]
+    if plain := _PLAIN.get(_real(cls)):
+        return plain
     if issubclass(cls, enum.Enum):
         return _enum(cls)
     if issubclass(cls, PurePath):
@@ -75,6 +75,11 @@ def scalar(cls: type) -> Converter | None:
     if place == ("uuid", "UUID"):
         return _text(cls, str, cls, "a UUID", {"format": "uuid"})
     return _decimal(cls) if place == ("decimal", "Decimal") else None
+
+
+def _real(cls: type) -> type:
+    """Return the class that freezegun has replaced; an annotation may be evaluated meanwhile."""
+    return cls.__bases__[0] if cls.__module__ == "freezegun.api" else cls
 
 
 def choice(name: str, wire: list[tuple[Any, Any]]) -> Converter:
@@ -161,7 +166,8 @@ def _text(
     """
 
     def dump(value: Any) -> Any:
-        if not isinstance(value, accepts or cls) or (cls is date and isinstance(value, datetime)):
+        is_cut = cls is _real(date) and isinstance(value, datetime)
+        if is_cut or not isinstance(value, accepts or cls):
             raise expected(cls.__name__, value)
         return write(value)
 
@@ -221,7 +227,7 @@ def _decimal(cls: type) -> Converter:
 
 def _iso(cls: Any, example: str, format_: str) -> Converter:
     def read(text: str) -> Any:
-        if cls is datetime and ":" not in text:  # else a date would pass as midnight
+        if cls is _real(datetime) and ":" not in text:  # else a date would pass as midnight
             raise ValueError(text)
         if cls is time and text.removeprefix("T").startswith("24"):  # Python would read 00:00
             raise ValueError(text)
@@ -234,7 +240,7 @@ def _iso(cls: Any, example: str, format_: str) -> Converter:
                 "send a datetime, or the name of the zone as another value"
             )
         _refuse_nanoseconds(value)
-        if cls is datetime and (warning := lost_of_time(value)):
+        if cls is _real(datetime) and (warning := lost_of_time(value)):
             warn_sender(warning)
         return value.isoformat()
 
@@ -348,8 +354,8 @@ _PLAIN: dict[type, Converter] = {
     str: Converter("str", _str, _str, lambda _: {"type": "string"}),
     bytes: _bytes(bytes),
     bytearray: _bytes(bytearray),
-    datetime: _iso(datetime, "2030-01-31T12:00:00+01:00", "date-time"),
-    date: _iso(date, "2030-01-31", "date"),
+    _real(datetime): _iso(_real(datetime), "2030-01-31T12:00:00+01:00", "date-time"),
+    _real(date): _iso(_real(date), "2030-01-31", "date"),
     time: _iso(time, "12:00:00", "time"),
     timedelta: _text(
         timedelta,

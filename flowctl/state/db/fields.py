@@ -10,9 +10,10 @@ from msgspec.structs import replace
 from peewee import BigIntegerField, BlobField, TextField
 
 from flowctl.base import decoding
+from flowctl.base.real_datetime import EPOCH
 from flowctl.model.networks.flow import SourceKind
 from flowctl.model.networks.limits import Scale
-from flowctl.state.db.stored_forms import EPOCH, micros, moment, read_json, with_present_webhook
+from flowctl.state.db.stored_forms import micros, moment, read_json, with_present_webhook
 
 __all__ = [
     "EPOCH",

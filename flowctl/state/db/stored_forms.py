@@ -1,17 +1,17 @@
 """The conversions of `fields.py` that a sender needs, which imports no peewee."""
 
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 import msgspec
 from msgspec.structs import replace
 
 from flowctl.base import decoding
+from flowctl.base.real_datetime import EPOCH
 from flowctl.errors import Misconfigured
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.networks.webhooks import Webhook
 
-EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
 _EXACT = 2**32 * 1_000_000
 """Microseconds (until the year 2106) up to which a float of seconds is exact to the microsecond."""

@@ -11,6 +11,7 @@ from typing import Any
 
 from peewee import BigIntegerField, BooleanField, CompositeKey, DoubleField, TextField
 
+from flowctl.base.real_datetime import DATETIME
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_columns import CALL_COLUMNS, CallColumn
 from flowctl.model.calls.calls import Trait
@@ -63,7 +64,8 @@ _PLAIN = {
     int: BigIntegerField,
     float: DoubleField,
     bool: BooleanField,
-    datetime: TimeColumn,
+    # While freezegun is active, a column may have either class.
+    **dict.fromkeys((datetime, *DATETIME), TimeColumn),
 }
 
 
