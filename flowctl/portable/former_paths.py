@@ -1,7 +1,7 @@
 """Maps the module paths of 0.5.0, such as `flowctl.portable.tables`, to the modules in folders.
 
 The code of library entries (`flowctl/recipe/library/`) imports them, also as it is stored in
-networks. So does a flowctl 0.5.0 in the environment of an executor.
+networks.
 """
 
 from __future__ import annotations

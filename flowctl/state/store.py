@@ -34,7 +34,7 @@ lazy from flowctl.state.calls.canvas_deadlines import Deadlines
 lazy from flowctl.state.calls.commit import Recorder
 lazy from flowctl.state.calls.dropped_steps import DroppedSteps
 lazy from flowctl.state.calls.failure_groups import FailureGroups
-lazy from flowctl.state.calls.former_records import PreviousQueues
+lazy from flowctl.state.calls.former_records import FormerQueues
 lazy from flowctl.state.calls.held_calls import HeldCalls
 lazy from flowctl.state.calls.joins import Joins
 lazy from flowctl.state.calls.left_values import LeftValues
@@ -148,7 +148,7 @@ class Traffic:
     """The calls of large runs, piece by piece."""
     parts = _repository(lambda: PartCounts)
     """The progress of their lists."""
-    previous_queues = _repository(lambda: PreviousQueues)
+    former_queues = _repository(lambda: FormerQueues)
     """Queues in which messages of 0.6.0 may wait."""
     outbox = _repository(lambda: Outbox)
     """Messages that the broker has not confirmed."""

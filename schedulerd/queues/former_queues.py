@@ -25,7 +25,7 @@ class DrainWatch:
 
     def check(self) -> int:
         """Note the empty queues that were so at the last check, too; return their number."""
-        stored = self._control.store.traffic.previous_queues
+        stored = self._control.store.traffic.former_queues
         names = stored.update()
         now = self._control.clock.now()
         empty = self._find_empty(names) if names else []

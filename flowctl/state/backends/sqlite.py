@@ -70,14 +70,13 @@ class _SqliteConnection(sqlite3.Connection):
     """Whether listeners are to be notified at the end of the present transaction."""
     synchronous = ""
     """Present value of the pragma; empty before it is set."""
+    busy_timeout = DATABASE_TIMEOUT
+    """Present lock timeout in seconds."""
 
     def __del__(self) -> None:
         # Its session closes it too, but in a cycle of garbage either may come first.
         with suppress(sqlite3.Error):  # it was never opened
             self.close()
-
-    busy_timeout = DATABASE_TIMEOUT
-    """Present lock timeout in seconds."""
 
 
 class _ChangePipe:

@@ -7,7 +7,7 @@ positions of steps.
 
 The workers of 0.6.0 wrote no rows for their runs (`run_rows.py`). `previous_queue` has the queues
 that 0.6.0 has used, and until when (`served_until`); a database that 0.6.0 never used has no such
-row. For the runs that began until then, `PreviousRuns` counts the finished calls from the records,
+row. For the runs that began until then, `FormerRuns` counts the finished calls from the records,
 and presumes that an output with neither a record nor a row is queued. That output may also be lost,
 or its record deleted. So the scheduler notes in `drained_at` when all earlier messages have left a
 queue.
@@ -276,7 +276,7 @@ AND substr(note, 1, {len(AS_NEW_CALL)}) = '{AS_NEW_CALL}'"""
 _UNSUCCESSFUL = (CallStatus.FAILED, CallStatus.CANCELLED)
 
 
-class PreviousQueues(Repository):
+class FormerQueues(Repository):
     """The queues that 0.6.0 has used, as the scheduler maintains them."""
 
     @idempotent_writing
@@ -371,7 +371,7 @@ class _Wiring:
         return socket_queue(network_of(socket), spec.name, COMPLETE)
 
 
-class PreviousRuns:
+class FormerRuns:
     """Reads what the rows of the runs of 0.6.0 lack, within one unit of work."""
 
     def __init__(self, database: Database) -> None:

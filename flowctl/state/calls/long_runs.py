@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from flowctl.model.ids import CallId, RunId
-from flowctl.state.calls.former_records import PreviousRuns
+from flowctl.state.calls.former_records import FormerRuns
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database
 
@@ -38,7 +38,7 @@ def find_long(database: Database, run_ids: Sequence[str]) -> dict[RunId, LongRun
         last_calls[run_id].append(last_call)
     if not (long := [run_id for run_id, calls in counted.items() if calls > LONG]):
         return {}
-    previous = PreviousRuns(database).among(long)
+    previous = FormerRuns(database).among(long)
     runs = {}
     for run_id in set(long).difference(previous):
         # For a run whose first call was deleted, or is in a network that this account cannot read.

@@ -28,7 +28,7 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.stored_schedules import id_in
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls.dropped import find_cancelled_scopes, runs_before
-from flowctl.state.calls.former_records import PreviousRuns
+from flowctl.state.calls.former_records import FormerRuns
 from flowctl.state.calls.kept_places import failed_before
 from flowctl.state.db.bulk_sql import Row, delete_keys, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
@@ -215,7 +215,7 @@ class Runs(Repository):
     def unrecorded(self, run_id: str, limit: int = 0) -> list[SentCall]:
         """Return the calls that were sent in a run and have no record yet: some, or all."""
         rows = look_up(self.database, _QUEUED, [(run_id, limit or _NO_LIMIT)])
-        previous = PreviousRuns(self.database)
+        previous = FormerRuns(self.database)
         sent = (SentCall(*row) for row in rows)
         return [call for call in sent if not previous.may_leave_rows(call.queue)]
 
@@ -246,7 +246,7 @@ class Runs(Repository):
         # The views of a store that is limited to networks would read whole tables.
         parameters = (socket, newest or _NO_LIMIT, FEW_OPEN_CALLS)
         rows = look_up(self.database.unlimited, _OPEN_SCHEDULED, [parameters])
-        of_previous_release = PreviousRuns(self.database).last_scheduled(socket)
+        of_previous_release = FormerRuns(self.database).last_scheduled(socket)
         return [*dict.fromkeys([*(run_id for (run_id,) in rows), *of_previous_release])]
 
     @snapshot
@@ -267,7 +267,7 @@ class Runs(Repository):
                 database, "SELECT call_id, socket FROM fire WHERE call_id = {0}", run_ids
             )
 
-        previous = PreviousRuns(self.database)
+        previous = FormerRuns(self.database)
         found = {name: [] if id_in(name) else previous.last_scheduled(name) for name in names}
         for run_id, name in dict.fromkeys(map(tuple, opened)):
             if name in found:
@@ -300,7 +300,7 @@ class _StateReader:
 
     def __init__(self, database: Database) -> None:
         self._database = database
-        self._previous = PreviousRuns(database)
+        self._previous = FormerRuns(database)
         self.counts = defaultdict[RunId, dict[str, int]](lambda: defaultdict(int))
         """For each run that was found, the counts of its `RunState` by their field names."""
         self._waits = defaultdict[RunId, list[OpenCalls]](list)

@@ -105,7 +105,7 @@ def _pythons(facts: HostFacts) -> list[str]:
 
 
 def _key_files(facts: HostFacts, remains: RemovableFiles) -> list[str]:
-    """Return the agent's own copies of the keys for secrets; hosts with 0.5.0 do not list them."""
+    """Return the agent's own copies of the keys for secrets, which `remains` does not list."""
     files = [f"{facts.path}/{plans.HOME}/data/{plans.SECRET_KEYS}"]
     if str(STORE / f"flowctl.{SECRET_KEYS}") in remains.ours:  # no service is left
         files.append(f"{host_daemons.KEPT[0]}/data/{plans.SECRET_KEYS}")
