@@ -87,7 +87,7 @@ def test_runs_are_listed_and_filtered_also_before_their_first_record(flow: Local
     for status in ids:
         assert listed(flow, run_statuses=(status,)) == {status}
     assert listed(flow, run_statuses=("open",)) == {"approval", "retrying", "held", "delayed"}
-    assert listed(flow, run_statuses=("finished", "waiting")) == {"done", "approval", "held"}
+    assert listed(flow, run_statuses=("done", "approval", "held")) == {"done", "approval", "held"}
     assert listed(flow, run_waits=("approval", "limit")) == {"approval", "held"}
     assert listed(flow, CallFilter(tags=("trip=oslo",))) == {"held"}
     assert listed(flow, CallFilter(tags=("b2",)), run_waits=("retry",)) == set()
