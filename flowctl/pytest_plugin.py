@@ -1,6 +1,7 @@
 """The pytest plugin: the fixture `local_flow`, and a guard against sends to a real cluster.
 
-pytest loads it in every project whose environment has flowctl, so it imports almost nothing.
+pytest loads it in every project whose environment has flowctl, so it imports almost nothing. It
+has no lazy imports: pytest reads each name of a plugin, which would resolve them.
 """
 
 import threading
@@ -13,14 +14,13 @@ from typing import Any, NoReturn
 
 import pytest
 
+import flowctl
 from flowctl.base.config import cluster_use
 from flowctl.portable.tasks import sending
-lazy from flowctl.client import LocalFlow
-lazy from flowctl.errors import CallFailed
 
 _MARKER = "flowctl_cluster"
 _ORDERS = "--flowctl-orders"
-_FLOW: pytest.StashKey[LocalFlow] = pytest.StashKey()
+_FLOW: pytest.StashKey[flowctl.LocalFlow] = pytest.StashKey()
 _refused_in_threads: list[str] = []
 """Messages about sends of the running test whose exception does not reach pytest."""
 _UNMARKED: pytest.StashKey[set[str]] = pytest.StashKey()
@@ -143,7 +143,7 @@ def pytest_exception_interact(node: pytest.Item, call: pytest.CallInfo[object]) 
         return
 
     error = call.excinfo.value
-    if not (isinstance(error, CallFailed) and error.__cause__):
+    if not (isinstance(error, flowctl.CallFailed) and error.__cause__):
         return
 
     joined = error.__cause__.__traceback__
@@ -160,9 +160,11 @@ def _flowctl_seed(request: pytest.FixtureRequest) -> int | None:
 
 
 @pytest.fixture
-def local_flow(request: pytest.FixtureRequest, _flowctl_seed: int | None) -> Iterator[LocalFlow]:
+def local_flow(
+    request: pytest.FixtureRequest, _flowctl_seed: int | None
+) -> "Iterator[flowctl.LocalFlow]":  # noqa: UP037 - pytest would evaluate it, and load the client
     """Run the tasks that the test sends, and all that follows from them, in its own process."""
-    with LocalFlow(seed=_flowctl_seed) as flow:
+    with flowctl.LocalFlow(seed=_flowctl_seed) as flow:
         request.node.stash[_FLOW] = flow
         yield flow
         del request.node.stash[_FLOW]
