@@ -90,7 +90,8 @@ def test_help_works_as_a_subcommand(shop: Command) -> None:
         ("edit processor a", 2, "set EDITOR"),
         ("edit processor", 2, "flowctl edit processor NAME"),
         ("apply recipes/hello --plan x", 2, "give a recipe or --plan, not both"),
-        ("history abc", 2, "is not a number"),
+        ("history abc", 2, "expected a valid integer"),
+        ("token add a --role boss", 2, "'--role': 'boss' is not one of"),
     ],
 )
 def test_contradictory_change_is_rejected(

@@ -52,7 +52,9 @@ def report_usage(error: Exception, words: Sequence[str]) -> int:
     path = failed_command(error) or "flowctl"
     message = error_message(error).rstrip(".")
     remedy = f"{path} --help"
-    message = re.sub("is not a valid int(eger)? range", "is not a number", message)
+    # Typer passes on the words of pydantic.
+    message = re.sub(r"Input should be (a valid \w+), unable to parse.*", r"expected \1", message)
+    message = message.replace(": Value error, ", ": ", 1)
     if message.startswith("Missing argument 'KIND"):
         message = "which kind?"
         remedy = f"{path} KIND, one of app, {', '.join(KINDS)}"
