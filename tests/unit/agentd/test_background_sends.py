@@ -96,7 +96,7 @@ def test_asend_between_calls_leaves_at_once(bench: Bench) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("benches", [sys.executable], indirect=True, ids=["with Django"])
+@pytest.mark.parametrize("python", [sys.executable], ids=["with Django"])
 def test_each_send_of_on_commit_waits_until_the_worker_has_stored_it(load: Any) -> None:
     bench = load(HEAD + CODE + COMMITS, "commit", "other", place=PLACE)
     bench.send(Kind.CALL, b"1002", id="c1", task="commit", content_type="application/json")

@@ -5,8 +5,11 @@ from typing import Any
 
 import pytest
 
+from agentd.execution.frames import Kind
+from tests.unit.executors import read_all
+
 CODE = """
-import inspect, multiprocessing, pickle, sys
+import inspect, multiprocessing, os, pickle, sys
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
 
@@ -33,6 +36,15 @@ def maps(method):
 def submits(method):
     with ProcessPoolExecutor(2, multiprocessing.get_context(method)) as pool:
         return list(pool.map(route, range(3)))
+
+def prints(method):
+    process = multiprocessing.get_context(method).Process(target=print_and_die, args=(method,))
+    process.start()
+    process.join()
+
+def print_and_die(method):
+    print("in", method)
+    os.kill(os.getpid(), 9)
 
 def told(n, context):
     with multiprocessing.get_context("spawn").Pool(1) as pool:
@@ -63,6 +75,17 @@ def test_processes_of_each_method_can_import_the_code(bench: Any) -> None:
         assert bench.result("maps", method) == [0, 2, 4], method
         assert bench.result("submits", method) == [0, 1, 2], method
     assert bench.result("told", 1) == "c1"
+
+
+@pytest.mark.slow
+def test_a_process_that_is_killed_has_delivered_its_lines(load: Any, tmp_path: Path) -> None:
+    bench = load(CODE, "prints", module="shop", scratch=str(tmp_path))
+    for method in METHODS:
+        bench.result("prints", method)
+    bench.send(Kind.STOP)
+
+    lines = read_all(bench.launched.stdout).decode().splitlines()
+    assert lines == [f"in {method}" for method in METHODS]
 
 
 def test_code_can_be_pickled_and_shows_its_source(bench: Any) -> None:

@@ -5,6 +5,7 @@ import json
 import site
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -115,8 +116,8 @@ def in_child():
 
 
 @pytest.mark.slow
-def test_waiting_and_sends_beyond_the_limits_are_refused(load: Any) -> None:
-    bench = load(HEAD + SENDS, "run", place=PLACE)
+def test_waiting_and_sends_beyond_the_limits_are_refused(load: Any, tmp_path: Path) -> None:
+    bench = load(HEAD + SENDS, "run", place=PLACE, scratch=str(tmp_path))
     for code, expected in {
         "other.call()": "cannot wait",
         "asyncio.run(other.acall())": "cannot wait",
