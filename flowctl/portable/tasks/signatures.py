@@ -193,6 +193,7 @@ class Signature:
             if not (inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)):
                 never = getattr(hint, "_name", "") in ("NoReturn", "Never")
                 return ANY if never else converter(_final_result(hint))
+            hint = _without_alias(hint)
             parts = typing.get_args(hint) if typing.get_origin(hint) in _STREAMS else ()
             self.yields = converter(parts[0]) if parts else ANY
             return converter(parts[2]) if parts[2:] else ANY
@@ -251,7 +252,29 @@ def _union(members: list[Any]) -> Any:
 
 
 def _union_members(hint: Any) -> tuple[Any, ...]:
-    return typing.get_args(hint) if typing.get_origin(hint) in UNIONS else (hint,)
+    hint = _without_alias(hint)
+    if typing.get_origin(hint) not in UNIONS:
+        return (hint,)
+    return tuple(member for part in typing.get_args(hint) for member in _union_members(part))
+
+
+def _without_alias(hint: Any) -> Any:
+    """Return the type that the name of a `type` statement stands for, with its arguments."""
+    alias = typing.get_origin(hint) or hint
+    if type(alias).__name__ != "TypeAliasType":
+        return hint
+
+    try:
+        value = type(None) if alias.__value__ is None else alias.__value__
+    except NameError as error:
+        raise Mismatch(f"cannot evaluate the annotation: {error}") from None
+
+    given = dict(zip(alias.__type_params__, typing.get_args(hint), strict=False))
+    if isinstance(value, typing.TypeVar):
+        value = given.get(value, Any)
+    elif given and (variables := getattr(value, "__parameters__", ())):
+        value = value[tuple(given.get(variable, variable) for variable in variables)]
+    return _without_alias(value)
 
 
 def _is_exception(hint: Any) -> bool:
