@@ -18,7 +18,7 @@ class Support(Struct, frozen=True, kw_only=True):
 PRODUCTS = {
     "Postgres": Support(oldest=(13, 0), tested=(18, 0)),
     "RabbitMQ": Support(oldest=(3, 10), tested=(4, 2)),
-    "SQLite": Support(oldest=OLDEST, tested=(3, 46)),
+    "SQLite": Support(oldest=OLDEST, tested=(3, 54)),
     "systemd": Support(oldest=(247, 0), tested=(257, 0)),
 }
 
