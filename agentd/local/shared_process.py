@@ -19,6 +19,7 @@ from typing import Any
 from agentd.local.debugger_clock import is_at_prompt
 from agentd.local.lasting_loop import LastingLoop
 from agentd.local.module_isolation import ProcessorContext
+from agentd.local.process_pools import release_fork_server
 from agentd.runtime.commit_hooks import is_after_commit
 from agentd.runtime.event_loop import EventLoop
 from agentd.runtime.exception_groups import ungrouped
@@ -167,6 +168,7 @@ class SharedSwitcher:
         """Switch to `context`; None returns to the test."""
         if self._context is context:
             return
+        release_fork_server()
         self._undo.close()
         self._context = context
         if context is None:

@@ -36,6 +36,8 @@ class ModuleApplication(Application):
         self.name, _, self._class = str(setup.get("module") or "").partition(":")
         self._texts: dict[str, Any] = {}
         """The entries of `linecache` for code without a file."""
+        self._code_folder = ""
+        """Where child processes import such code from."""
         self._is_typed = bool(setup.get("typed"))
         self._batches = setup.get("batches") or ()
         """The names of the functions that take lists."""
@@ -89,8 +91,10 @@ class ModuleApplication(Application):
             self._started.append(app)
 
     def reset(self) -> None:
-        """Restore the lines for tracebacks: processors may have the same module name."""
+        """Restore what code without a file needs: processors may have the same module name."""
         linecache.cache.update(self._texts)
+        if self._code_folder and self._code_folder not in sys.path:
+            sys.path.append(self._code_folder)
 
     def stop(self) -> None:
         """Run the `on_stop` hooks."""
@@ -105,8 +109,8 @@ class ModuleApplication(Application):
         self.name = f"{name}_code" if is_taken else name
         module = sys.modules[self.name] = types.ModuleType(self.name)
         if setup.get("scratch"):
-            folder, module.__file__ = _save(setup["code"], self.name, setup["scratch"])
-            sys.path.append(folder)
+            self._code_folder, module.__file__ = _save(setup["code"], self.name, setup["scratch"])
+            sys.path.append(self._code_folder)
         self._execute(setup["code"], f"<code of {self.name}>", module)
         return module
 
