@@ -10,6 +10,7 @@ from __future__ import annotations
 import array
 import os
 import re
+import signal
 import threading
 import time
 from bisect import bisect
@@ -67,13 +68,22 @@ def _wait_for_exit(threads: set[int]) -> None:
 
 
 def _end_threads_of_openblas() -> None:
-    """Do what each copy of OpenBLAS does before a fork; it starts its threads again when needed."""
+    """Fork once, before which OpenBLAS ends its threads; it starts them again when needed.
+
+    NumPy's build does not export the function for that. `os.fork` would run the hooks of Python.
+    """
     import ctypes
 
-    for file in _LoadedCode().files():
-        if re.match(_OPENBLAS, os.path.basename(file)):
-            with suppress(OSError, AttributeError):  # it was built without threads
-                ctypes.PyDLL(file, os.RTLD_NOLOAD).blas_thread_shutdown_()
+    if not any(re.match(_OPENBLAS, os.path.basename(file)) for file in _LoadedCode().files()):
+        return
+
+    child = ctypes.PyDLL(None).fork()
+    if child == 0:
+        os._exit(0)
+    if child > 0:
+        with suppress(ProcessLookupError, ChildProcessError):  # the code may ignore SIGCHLD
+            os.kill(child, signal.SIGKILL)  # it may wait for a thread that it does not have
+            os.waitpid(child, 0)
 
 
 def _libraries_with_threads(known: Collection[int]) -> dict[int, str]:
