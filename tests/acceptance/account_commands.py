@@ -15,7 +15,7 @@ OPEN = """
     config view; config path; context ls; context show; context use; context add; context import; context rm
     host install; host upgrade; host status; host remove; host passwd; host recover
     resident settle; resident look; resident leave; resident passwd; resident try
-    resident daemons; resident halt; resident timer; resident backup
+    resident daemons; resident halt; resident timer; resident backup; resident check
     service install; service uninstall; service status; user rm
     rollout status; rollout promote; rollout abort
 """

@@ -15,11 +15,11 @@ from typing import Any
 import psutil
 import pytest
 
-from agentd.execution.os_user import OsUser, check_access
-from flowctl.errors import Denied
+from agentd.execution.os_user import OsUser
 from tests.support.cluster import TIMEOUT, Cluster, Daemon, until
 from tests.support.cluster_fixtures import prepare_cluster
 from tests.support.needs import SERVERS, need_program
+from tests.support.pythons import reachable_python
 from tests.support.wheels import local_package
 
 pytestmark = [
@@ -56,16 +56,8 @@ def sleep(n):
 
 def python_for(user: OsUser) -> tuple[str, dict[str, str]]:
     """Return an interpreter that the user may run, and variables with which it finds our packages."""
-    base = str(getattr(sys, "_base_executable", sys.executable))
-    version = f"{sys.version_info[0]}.{sys.version_info[1]}"
-    for python in (base, f"/usr/bin/python{version}"):
-        try:
-            check_access(user, [python])
-        except Denied, OSError:
-            continue
-        packages = next(path for path in sys.path if path.endswith("site-packages"))
-        return python, {"PYTHONPATH": f"{ROOT}{os.pathsep}{packages}"}
-    pytest.skip(f"no Python {version} outside of home directories")
+    packages = next(path for path in sys.path if path.endswith("site-packages"))
+    return reachable_python(user), {"PYTHONPATH": f"{ROOT}{os.pathsep}{packages}"}
 
 
 @pytest.fixture(scope="module")

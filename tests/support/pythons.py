@@ -1,7 +1,11 @@
 """Interpreters other than that of the tests."""
 
+import os
+import sys
+
+from agentd.execution.os_user import OsUser, check_access
 from agentd.provisioning.interpreters import OLDEST_PYTHON, find_interpreter
-from flowctl.errors import BuildFailed
+from flowctl.errors import BuildFailed, Denied
 from tests.support.needs import need
 
 OLDEST = ".".join(map(str, OLDEST_PYTHON))
@@ -14,3 +18,13 @@ def oldest_python() -> str:
     except BuildFailed:
         need(False, f"Python {OLDEST}")
         raise
+
+
+def reachable_python(user: OsUser) -> str:
+    """Return the Python of the tests by a path that another user may run, or skip the test."""
+    python = os.path.realpath(sys.executable)
+    try:
+        check_access(user, [python])
+    except Denied, OSError:
+        need(False, "a Python outside of home directories", "make clean test PYTHON=PATH")
+    return python

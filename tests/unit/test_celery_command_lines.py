@@ -197,7 +197,7 @@ def test_repeats_and_recorded_inputs_are_reported_until_the_tasks_prevent_them()
 @pytest.mark.parametrize(
     ("command", "message"),
     [
-        ("celery -A shop worker --concurrency many", "'many' is not a valid integer"),
+        ("celery -A shop worker --concurrency many", "got 'many'"),
         ("celery -A shop worker --queus mail", "No such option"),
         ("celery -A shop worker\ncelery -A shop worker -Q mail bulk", '"bulk" is no option'),
         ("celery -A shpo worker", "No module named 'shpo'"),

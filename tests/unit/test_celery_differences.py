@@ -227,10 +227,10 @@ def test_fields_that_differ_are_listed_for_what_would_notice_them(tmp_path) -> N
     signals.task_rejected.connect(handler)
     (tmp_path / "jobs.py").write_text("import celery\nshard = current_process().index")
     plain = app.task(nothing, name="a", shared=False)
-    hooked = app.task(nothing, name="b", shared=False, time_limit=9, on_success=handler)
+    hooked = app.task(nothing, name="b", shared=False, time_limit=9)
     assert subjects(app, plain, hooked) == [
         "signal task_rejected", "current_process (jobs.py)",
-        "task_time_limit, time_limit (b)", "on_success (b)",
+        "task_time_limit, time_limit (b)",
     ]  # fmt: skip
 
 

@@ -75,10 +75,6 @@ FIELDS = {
         ),
         "Reject",
     ),
-    "internal_error:result": Row(
-        Harmless("an exception in on_success fails the task, as with Celery's database backends"),
-        "on_success",
-    ),
     "failed_chord:result.result.text failed_chord:result.traceback": Row(
         Harmless("ChordError names the part that has failed, as with Redis"), "ChordError"
     ),

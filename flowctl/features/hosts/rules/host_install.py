@@ -348,7 +348,7 @@ def check_python(facts: HostFacts, named: str | None = None) -> None:
         raise Refused(
             f"--python {named}: it is not a complete Python {_LEAST} or newer that the daemons "
             "can read",
-            remedy="name another one, or omit --python: flowctl then finds or provides one",
+            remedy="name another one, or omit --python to have one found or provided",
         )
     if not facts.is_suitable and facts.machine not in python_build.PACKAGES:
         raise Refused(

@@ -2,7 +2,7 @@
 
 The first package of each list is the installer. To renew the others, take file names and digests
 from `micromamba create --dry-run --json --platform linux-64 -n new -c conda-forge python=3.15`,
-without pip and ca-certificates: flowctl brings its own pip, and the host has the certificates.
+without pip and ca-certificates: each release has its own pip, and the host has the certificates.
 """
 
 from hashlib import sha256

@@ -32,6 +32,7 @@ from flowctl.errors import Denied, Misconfigured
 from flowctl.model.cluster.task_users import TaskUsers
 from tests.support.fleets import processor
 from tests.support.inbox import TIMEOUT
+from tests.support.pythons import reachable_python
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="missing the rights of root")
 NOBODY = "nobody"
@@ -41,17 +42,6 @@ ROOT = Path(__file__).parents[4]
 def user_for(run_as: str, allowed: list[str], *, is_required: bool = False) -> OsUser | None:
     users = TaskUsers(allowed=tuple(allowed), is_required=is_required)
     return find_user(processor(run_as=run_as).spec, users)
-
-
-def reachable_python(user: OsUser) -> str:
-    """An interpreter that the user may run: that of this process may be in a home directory."""
-    for python in (str(getattr(sys, "_base_executable", sys.executable)), "/usr/bin/python3"):
-        try:
-            check_access(user, [python])
-        except Denied, OSError:
-            continue
-        return python
-    pytest.skip("no interpreter outside of home directories")
 
 
 @contextmanager
