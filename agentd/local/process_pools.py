@@ -3,6 +3,7 @@
 import os
 import sys
 import threading
+from contextlib import suppress
 
 
 def release_fork_server() -> None:
@@ -17,4 +18,9 @@ def release_fork_server() -> None:
 
     os.close(server._forkserver_alive_fd)  # noqa: SLF001
     server._forkserver_pid = server._forkserver_alive_fd = None  # noqa: SLF001
-    threading.Thread(target=os.waitpid, args=(pid, 0), daemon=True).start()
+    threading.Thread(target=_wait, args=(pid,), daemon=True).start()
+
+
+def _wait(pid: int) -> None:
+    with suppress(ChildProcessError):  # it is the server of the process that has forked this one
+        os.waitpid(pid, 0)
