@@ -159,6 +159,7 @@ OTHER = {
     "host install", "host upgrade", "host remove", "host status", "host passwd", "service install",
     "service uninstall", "resident settle", "resident look", "resident leave", "resident passwd",
     "resident try", "resident daemons", "resident halt", "resident timer", "resident backup",
+    "resident check",
     "host recover",  # other hosts
 }  # fmt: skip
 
