@@ -464,4 +464,6 @@ def test_breakpoints_and_post_mortem(tmp_path: Path, flowctl: Command) -> None:
     screen = Terminal(flowctl, "run", "--local", file, "-i", "a.f=21")
     screen.see("(Pdb) ")
     screen.type("q")
+    screen.see("Quit anyway?")
+    screen.type("y")
     assert screen.close() == 130
