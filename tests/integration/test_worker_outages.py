@@ -43,8 +43,6 @@ def test_a_worker_that_starts_without_a_server_waits_for_it(
     proxy = Proxy(port)
     request.addfinalizer(proxy.close)
     of_agent = {f"FLOWCTL_{server.upper()}": urls[server].replace(f":{port}", f":{proxy.port}")}
-    if server == "state":  # with this option of accounts, opening the broker needs the database
-        of_agent["FLOWCTL_BROKER"] = f"{rabbit_url}?exchange=network"
 
     class CutOff(Cluster):
         def env_of(self, module: str) -> dict[str, str]:
