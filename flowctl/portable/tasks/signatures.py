@@ -265,7 +265,7 @@ def _without_alias(hint: Any) -> Any:
         return hint
 
     try:
-        value = type(None) if alias.__value__ is None else alias.__value__
+        value: Any = type(None) if alias.__value__ is None else alias.__value__
     except NameError as error:
         raise Mismatch(f"cannot evaluate the annotation: {error}") from None
 
