@@ -15,6 +15,7 @@ from agentd.local.debugger_quit import DebuggerQuit, prompts
 from agentd.local.local_control import LocalControl, open_local
 from agentd.local.local_queue import LocalQueue
 from agentd.local.processor_runner import load_runners
+from agentd.runtime.child_processes import prepare_processes
 from agentd.runtime.log_records import show_log_records
 from agentd.runtime.process import die_with
 from flowctl.base.config.settings import load
@@ -34,6 +35,7 @@ def main(arguments: list[str]) -> int:
     try:
         run_request = read(file.read_bytes(), LocalRunRequest)
         show_log_records()
+        prepare_processes()
         for logger_name in ("agentd", "call", "flowctl"):
             logging.getLogger(logger_name).setLevel(logging.WARNING)
 

@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from agentd.execution.launch import clean_environment
-from agentd.local.process_pools import release_fork_server
 from flowctl.base.system.programs import package_folders, system_variables
 from flowctl.portable.django import loading as django
 
@@ -58,7 +57,6 @@ class ModuleSwitcher:
         if self._context is context:
             return
 
-        release_fork_server()
         if self._context is not None:
             self._clear(self._context)
         self._context = context

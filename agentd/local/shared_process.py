@@ -19,7 +19,7 @@ from typing import Any
 from agentd.local.debugger_clock import is_at_prompt
 from agentd.local.lasting_loop import LastingLoop
 from agentd.local.module_isolation import ProcessorContext
-from agentd.local.process_pools import release_fork_server
+from agentd.runtime.child_processes import preparing_processes
 from agentd.runtime.commit_hooks import is_after_commit
 from agentd.runtime.event_loop import EventLoop
 from agentd.runtime.exception_groups import ungrouped
@@ -168,7 +168,6 @@ class SharedSwitcher:
         """Switch to `context`; None returns to the test."""
         if self._context is context:
             return
-        release_fork_server()
         self._undo.close()
         self._context = context
         if context is None:
@@ -176,6 +175,7 @@ class SharedSwitcher:
         self._undo.callback(os.chdir, Path.cwd())
         self._undo.callback(sys.path.__setitem__, slice(None), list(sys.path))
         self._undo.enter_context(_variables(context.environment))
+        self._undo.enter_context(preparing_processes())
         # An async test waits meanwhile, and functions expect no loop to run.
         self._undo.enter_context(running_loop_hidden())
         if context.sources:

@@ -41,7 +41,6 @@ elif __name__ == "__child__":  # a Python of an environment that the agent built
     load("authoring").provide_flowctl()
 elif __name__ == "__mp_main__":  # a process that multiprocessing started for the user's code
     load("authoring").provide_flowctl()
-    # A pool kills its processes, and with them what they have not written yet.
-    sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr]
-    _sending = importlib.import_module("flowctl.portable.tasks.sending")
-    _sending.install(_sending.Refusing())
+elif __name__ == "__process__":  # the same a little later; see `child_processes.py`
+    load("authoring").provide_flowctl()
+    preparation = load("child_processes").prepare(**globals()["parent"])

@@ -8,6 +8,7 @@ import sys
 import weakref
 from typing import Any
 
+from .child_processes import forget_inherited_server
 from .log_files import open_again
 from .orderly_exit import BUFFERED, flush_files_at_exit, frozen_files
 from .process import open_descriptors
@@ -41,6 +42,7 @@ class InheritedState:
         flush_files_at_exit()
         if logging := sys.modules.get("logging"):
             atexit.register(logging.shutdown)
+        forget_inherited_server()
         if processes := sys.modules.get("multiprocessing.util"):
             processes._finalizer_registry.clear()  # noqa: SLF001
             atexit.register(processes._exit_function)  # noqa: SLF001

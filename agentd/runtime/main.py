@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from . import monitoring, origins
 from .authoring import provide_flowctl
 from .call_usage import meter
+from .child_processes import prepare_processes
 from .console import Console
 from .failed_frames import release_locals
 from .failures import failure_of
@@ -66,6 +67,7 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
     )
 
     show_log_records()
+    prepare_processes()
     sending.install(sending.Refusing())
     source = Python(setup)
     sending.install(source.sends)

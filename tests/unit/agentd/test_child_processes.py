@@ -1,5 +1,6 @@
 """Inline code spreads its work over processes, and finds itself as a module in a file does."""
 
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -9,7 +10,7 @@ from agentd.execution.frames import Kind
 from tests.unit.executors import read_all
 
 CODE = """
-import inspect, multiprocessing, os, pickle, sys
+import inspect, logging, multiprocessing, os, pickle, sys
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
 
@@ -44,6 +45,7 @@ def prints(method):
 
 def print_and_die(method):
     print("in", method)
+    logging.getLogger("shop").info("in %s", method)
     os.kill(os.getpid(), 9)
 
 def told(n, context):
@@ -86,6 +88,30 @@ def test_a_process_that_is_killed_has_delivered_its_lines(load: Any, tmp_path: P
 
     lines = read_all(bench.launched.stdout).decode().splitlines()
     assert lines == [f"in {method}" for method in METHODS]
+    records = read_all(bench.launched.stderr).decode().splitlines()
+    assert records == [f"INFO shop: in {method}" for method in METHODS]
+
+
+WITH_DJANGO = """
+from concurrent.futures import ProcessPoolExecutor
+from django.contrib.contenttypes.models import ContentType
+
+def label(_): return ContentType._meta.label
+def in_pool(_):
+    with ProcessPoolExecutor(1) as pool:
+        return pool.submit(label, 0).result()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("python", [sys.executable], ids=["with Django"])
+def test_a_process_can_import_the_models_of_django(load: Any, tmp_path: Path) -> None:
+    (tmp_path / "site_settings.py").write_text("INSTALLED_APPS = ['django.contrib.contenttypes']")
+    (tmp_path / "shop.py").write_text(WITH_DJANGO)
+    env = {"DJANGO_SETTINGS_MODULE": "site_settings"}
+
+    bench = load("", "in_pool", kind="path", module="shop", paths=[str(tmp_path)], env=env)
+    assert bench.result("in_pool", 0) == "contenttypes.ContentType"
 
 
 def test_code_can_be_pickled_and_shows_its_source(bench: Any) -> None:

@@ -13,8 +13,11 @@ pytestmark = pytest.mark.slow
 CODE = """
 import os
 from concurrent.futures import ProcessPoolExecutor
+from flowctl.portable.tasks import sending
 
-def add_level(levels): return [*levels, os.environ["LEVEL"]]
+def add_level(levels):
+    assert type(sending.dispatcher()) is sending.Refusing  # not that of the user's cluster
+    return [*levels, os.environ["LEVEL"]]
 
 def read(levels):
     with ProcessPoolExecutor(1) as pool:
