@@ -236,7 +236,7 @@ with flowctl.LocalFlow() as flow:
 
 
 FROZEN_COMPOSITION = """
-import flowctl
+import flowctl, msgspec
 from datetime import date, datetime
 from freezegun import freeze_time
 app = flowctl.App("frozen")
@@ -244,6 +244,10 @@ app = flowctl.App("frozen")
 def double(number: int) -> int: return 2 * number
 @app.task
 def day(moment: datetime) -> date: return moment.date()
+class Event(msgspec.Struct):
+    at: datetime
+@app.task
+def year(event: Event) -> int: return event.at.year
 @app.task
 def twice(number: int) -> flowctl.Composition[int]: return double.s(number) | double
 """
@@ -255,12 +259,14 @@ def test_modules_that_freezegun_loads_keep_working(tmp_path: Path, is_used_first
     (tmp_path / "frozen.py").write_text(FROZEN_COMPOSITION)
     code = f"""
 import datetime
-from frozen import day, flowctl, freeze_time, twice
+from frozen import Event, day, flowctl, freeze_time, twice, year
+event = Event(datetime.datetime(2030, 1, 31))
 def check():
     with flowctl.LocalFlow():
         handle = twice.send(1)
         assert (handle.result(), handle.run_summary().status) == (4, "done")
         assert day.call(datetime.datetime(2030, 1, 31, 12)) == datetime.date(2030, 1, 31)
+        assert year.call(event) == 2030
 if {is_used_first}:
     from flowctl.model.calls import call_columns
 with freeze_time("2020-01-01"):

@@ -459,7 +459,7 @@ def _check_substitute(
 
     if isinstance(taken, Failure):
         remedy = f'the key "{FAILURE_MARK}" is reserved for flowctl'
-    elif type(sent) is dict and type(value) is not dict:
+    elif type(sent) is dict and type(value) not in DICTS:
         remedy = 'give each a field such as kind: Literal["..."]'
     elif bool(_BINARY.search(member.name)) != bool(_BINARY.search(taker.name)):
         remedy = "bytes are sent as base64 text, so annotate only one of them"

@@ -34,7 +34,7 @@ from flowctl.portable.converters.differences import (
 )
 from flowctl.portable.converters.equal_changes import equal_changes, lost_of_time
 from flowctl.portable.converters.record_types import check_subclass, warn_of_unsent
-from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
+from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected, real_class
 from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.file_copies import FileCopy
 from flowctl.portable.formats.sender_warnings import warn_sender
@@ -309,9 +309,15 @@ def _with_unset_fields(
     return _Codec(dump, load, schema)
 
 
+def _read_frozen_time(cls: type, value: Any) -> Any:
+    """Read a field whose annotation was evaluated while freezegun had replaced its class."""
+    real = real_class(cls)
+    return value if real is cls else import_module("msgspec").convert(value, real)
+
+
 def _msgspec(hint: Any) -> _Codec:
     library = import_module("msgspec.json")
-    decoder = library.Decoder(hint)
+    decoder = library.Decoder(hint, dec_hook=_read_frozen_time)
     return _Codec(
         lambda value: json.loads(library.encode(value)),
         lambda value: decoder.decode(json.dumps(unmarked(value))),

@@ -17,6 +17,7 @@ from typing import Any
 from flowctl.portable.converters import unknown_fields
 from flowctl.portable.converters.differences import differences, field_names, is_changed
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
+from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.function_signatures import signature_of
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.formats.unset_marks import UNSET
@@ -135,7 +136,7 @@ class _Record:
         return self._convert(values, self._loads)
 
     def _convert(self, values: Any, steps: dict[str, Any]) -> dict[str, Any]:
-        if not isinstance(values, dict):
+        if not isinstance(values, DICTS):
             raise expected(f"an object with the fields of {self._cls.__name__}", values)
         if values.keys() != steps.keys():
             check_names(values, steps, self._required, "field")

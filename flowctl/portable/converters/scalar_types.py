@@ -63,7 +63,7 @@ def expected(name: str, value: object) -> Mismatch:
 
 def scalar(cls: type) -> Converter | None:
     """Return the converter of a class without parts; None for other classes."""
-    if plain := _PLAIN.get(_real(cls)):
+    if plain := _PLAIN.get(real_class(cls)):
         return plain
     if issubclass(cls, enum.Enum):
         return _enum(cls)
@@ -77,7 +77,7 @@ def scalar(cls: type) -> Converter | None:
     return _decimal(cls) if place == ("decimal", "Decimal") else None
 
 
-def _real(cls: type) -> type:
+def real_class(cls: type) -> type:
     """Return the class that freezegun has replaced; an annotation may be evaluated meanwhile."""
     return cls.__bases__[0] if cls.__module__ == "freezegun.api" else cls
 
@@ -166,7 +166,7 @@ def _text(
     """
 
     def dump(value: Any) -> Any:
-        is_cut = cls is _real(date) and isinstance(value, datetime)
+        is_cut = cls is real_class(date) and isinstance(value, datetime)
         if is_cut or not isinstance(value, accepts or cls):
             raise expected(cls.__name__, value)
         return write(value)
@@ -227,7 +227,7 @@ def _decimal(cls: type) -> Converter:
 
 def _iso(cls: Any, example: str, format_: str) -> Converter:
     def read(text: str) -> Any:
-        if cls is _real(datetime) and ":" not in text:  # else a date would pass as midnight
+        if cls is real_class(datetime) and ":" not in text:  # else a date would pass as midnight
             raise ValueError(text)
         if cls is time and text.removeprefix("T").startswith("24"):  # Python would read 00:00
             raise ValueError(text)
@@ -240,7 +240,7 @@ def _iso(cls: Any, example: str, format_: str) -> Converter:
                 "send a datetime, or the name of the zone as another value"
             )
         _refuse_nanoseconds(value)
-        if cls is _real(datetime) and (warning := lost_of_time(value)):
+        if cls is real_class(datetime) and (warning := lost_of_time(value)):
             warn_sender(warning)
         return value.isoformat()
 
@@ -354,8 +354,8 @@ _PLAIN: dict[type, Converter] = {
     str: Converter("str", _str, _str, lambda _: {"type": "string"}),
     bytes: _bytes(bytes),
     bytearray: _bytes(bytearray),
-    _real(datetime): _iso(_real(datetime), "2030-01-31T12:00:00+01:00", "date-time"),
-    _real(date): _iso(_real(date), "2030-01-31", "date"),
+    real_class(datetime): _iso(real_class(datetime), "2030-01-31T12:00:00+01:00", "date-time"),
+    real_class(date): _iso(real_class(date), "2030-01-31", "date"),
     time: _iso(time, "12:00:00", "time"),
     timedelta: _text(
         timedelta,

@@ -193,8 +193,8 @@ class Signature:
             if not (inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)):
                 never = getattr(hint, "_name", "") in ("NoReturn", "Never")
                 return ANY if never else converter(_final_result(hint))
-            hint = _without_alias(hint)
-            parts = typing.get_args(hint) if typing.get_origin(hint) in _STREAMS else ()
+            streams = [part for part in _union_members(hint) if typing.get_origin(part) in _STREAMS]
+            parts = typing.get_args(streams[0]) if streams else ()
             self.yields = converter(parts[0]) if parts else ANY
             return converter(parts[2]) if parts[2:] else ANY
         except Mismatch as error:
@@ -266,10 +266,16 @@ def _without_alias(hint: Any) -> Any:
 
     try:
         value: Any = type(None) if alias.__value__ is None else alias.__value__
-    except NameError as error:
+    except Exception as error:
         raise Mismatch(f"cannot evaluate the annotation: {error}") from None
 
-    given = dict(zip(alias.__type_params__, typing.get_args(hint), strict=False))
+    parameters = alias.__type_params__
+    if not all(isinstance(parameter, typing.TypeVar) for parameter in parameters):
+        raise Mismatch(f"the alias {alias.__name__} has * or ** parameters; write out its value")
+
+    # Defaults exist since Python 3.13.
+    given = {one: one.__default__ for one in parameters if getattr(one, "has_default", bool)()}
+    given.update(zip(parameters, typing.get_args(hint), strict=False))
     if isinstance(value, typing.TypeVar):
         value = given.get(value, Any)
     elif given and (variables := getattr(value, "__parameters__", ())):

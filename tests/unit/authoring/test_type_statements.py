@@ -11,12 +11,13 @@ from flowctl.portable.tasks.signatures import Signature
 
 type Prices = Iterator[Decimal]
 type Stream[T] = Iterator[T]
+type Usual[T = Decimal] = Iterator[T]
 type Total = Composition[Decimal]
 type Batch = list[Decimal]
 type Unknown = Iterator[Missing]  # noqa: F821
 
 
-@pytest.mark.parametrize("annotation", [Prices, Stream[Decimal]])
+@pytest.mark.parametrize("annotation", [Prices, Stream[Decimal], Usual, Prices | None])
 def test_the_values_of_a_generator_are_converted_and_checked(annotation) -> None:
     def prices() -> annotation:
         yield Decimal("4.50")

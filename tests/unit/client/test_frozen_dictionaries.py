@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import Any
+from typing import Any, TypedDict
 
 import pydantic
 import pytest
@@ -16,6 +16,10 @@ from flowctl.portable.converters.scalar_types import Mismatch
 @dataclass(frozen=True)
 class Order:
     prices: frozendict[str, Decimal]
+
+
+class Nested(TypedDict):
+    a: dict[str, int]
 
 
 class Basket(pydantic.BaseModel):
@@ -41,7 +45,7 @@ def test_it_arrives_as_annotated(annotation: Any, value: Any) -> None:
     assert sorted(repr(arrived)) == sorted(repr(value))  # the types, in any order of a set
 
 
-@pytest.mark.parametrize("annotation", [Any, dict, dict[str, Any]])
+@pytest.mark.parametrize("annotation", [Any, dict, dict[str, Any], Nested])
 def test_it_is_an_object_without_that_annotation(annotation: Any) -> None:
     assert converter(annotation).dump(frozendict(a=frozendict(b=1))) == {"a": {"b": 1}}
 
