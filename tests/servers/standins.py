@@ -1,4 +1,4 @@
-"""Images that stand in for those of registries: Python, Postgres and RabbitMQ, from Debian's packages."""
+"""Images that stand in for those of registries: Python, Postgres and RabbitMQ, from the files of this machine."""
 
 import os
 import sys
@@ -56,6 +56,18 @@ def _installed_files(environment: str) -> Iterator[tuple[str, Path]]:
                     yield os.path.normpath(f"{packages}/{place}"), found
 
 
+def _own_python() -> Iterator[tuple[str, Path]]:
+    """Yield the files of the tests' Python by their place in /usr/local; Debian's is too old."""
+    yield "/usr/local/bin/python3", Path(sys.executable).resolve()
+
+    modules = Path(os.__file__).resolve().parent
+    libraries = modules.parent.glob("*.so*") if sys.base_prefix != "/usr" else ()
+    for file in (*libraries, *modules.rglob("*")):
+        place = file.relative_to(modules.parent)
+        if file.is_file() and {"site-packages", "test"}.isdisjoint(place.parts):
+            yield f"/usr/local/lib/{place}", file.resolve()
+
+
 def _dependencies(name: str, extras: Iterable[str]) -> Iterator[metadata.Distribution]:
     """Yield the distributions that an installed one needs."""
     waiting, seen = [(name, tuple(extras))], set()
@@ -80,10 +92,10 @@ def python(engine: Podman) -> str:
     """
     return engine.make(
         "localhost/python-venv",
-        (*PROGRAMS, "python3", "python3-venv", "passwd", "util-linux"),
+        (*PROGRAMS, "python3", "passwd", "util-linux"),
         {_CERTIFICATES: Path(_CERTIFICATES).read_text()},
         settings=[f"ENV {name}={_CERTIFICATES}" for name in ("PIP_CERT", "SSL_CERT_FILE")],
-        copies=dict(_installed_files("/opt/flowctl")),
+        copies=dict((*_own_python(), *_installed_files("/opt/flowctl"))),
     )
 
 

@@ -16,12 +16,16 @@ from tests.simulation import __main__ as command
 from tests.simulation import daemons, processes
 from tests.simulation.series import SERIES
 from tests.simulation.shares import LOCAL, STEPPED, Shares
+from tests.support.forks import forking_with_threads
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = """
 import os, signal, sys, time
+from tests.support.forks import forking_with_threads
 from tests.simulation import __main__, processes, report
+from tests.support.forks import forking_with_threads
 from tests.simulation.course import Outcome
+from tests.support.forks import forking_with_threads
 from tests.simulation.laws import Violation
 
 def hang():
@@ -130,7 +134,8 @@ def test_make_refuses_counts_of_flows():
 @pytest.mark.slow
 def test_real_flows_of_each_kind_run_in_a_child():
     jobs = (processes.Job(kind, 4, partial(command._run_flow, kind, 4)) for kind in SERIES)
-    ended = list(processes.run(jobs, 1, lambda: False))
+    with forking_with_threads():  # those of pytest-xdist and of earlier tests
+        ended = list(processes.run(jobs, 1, lambda: False))
     assert [[own.violations for own in job.outcomes] for job in ended] == [[[]]] * len(SERIES)
 
 
