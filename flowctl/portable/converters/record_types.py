@@ -10,7 +10,7 @@ import dataclasses
 import json
 import reprlib
 import typing
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import cached_property, partial
 from typing import Any
 
@@ -147,7 +147,7 @@ class _Record:
         return {"title": self._cls.__name__, **object_schema(properties, self._required)}
 
 
-def convert_each(values: dict[str, Any], steps: Any) -> dict[str, Any]:
+def convert_each(values: Mapping[str, Any], steps: Any) -> dict[str, Any]:
     """Return the values of an object, each converted by its function in `steps`."""
     converted = {}
     name = ""
