@@ -281,3 +281,10 @@ def test_cleanup_follows_no_link_and_deletes_nothing_without_a_record(tmp_path: 
 
     assert set(tmp_path.iterdir()) == {target, linked, unrecorded}
     assert (len(list(target.iterdir())), list(unrecorded.iterdir())) == (3, [unrecorded / "result"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
+def test_a_pool_has_the_folder_of_its_task(parent: Path, start: Start, method: str) -> None:
+    pool = f"multiprocessing.get_context({method!r}).Pool(1)"
+    assert value_of(start(1, HELPERS), f"{pool}.apply(tempfile.gettempdir)") == str(parent)
