@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from flowctl import __version__
 from flowctl.errors import Refused
 from flowctl.state.db.drivers import Mode
 from flowctl.state.db.fields import micros
@@ -253,3 +254,21 @@ def test_a_backup_does_not_replace_the_database_of_old_processes(
     with pytest.raises(Refused, match=f"worker {WORKER}"):
         old.store.dumps.restore(lines, "dump", replace=True)
     assert old.store.schema()[0] == 35
+
+
+def test_a_feature_is_refused_only_while_an_older_process_runs(old: OldDatabase) -> None:
+    old.create(required_version())
+    old.agent(__version__)
+    old.scheduler("new", __version__)
+    old.worker()
+    old.confirmation(10, release=PREVIOUS.version)
+
+    with pytest.raises(Refused) as caught:
+        old.store.fleet.refuse_older_daemons("a new rule")
+    assert caught.value.message.splitlines() == [
+        f"a new rule needs flowctl {__version__} on every host, but these still run:",
+        f"  {LISTED_WORKER}, release {PREVIOUS.version}",
+    ]
+
+    old.sql("DELETE FROM worker_report")
+    old.store.fleet.refuse_older_daemons("a new rule")

@@ -1,4 +1,4 @@
-"""Finds the running daemons and workers that a pending migration would exclude.
+"""Finds the running daemons and workers that are too old for a migration, or for a feature.
 
 The statements are plain SQL, because they run on every schema.
 
@@ -65,17 +65,35 @@ def refuse(database: Database, schema: int, exclusion: Exclusion) -> None:
         return
 
     excluded = f"processes of release {exclusion.release} or earlier"
-    lines = [f"nothing was changed, because {excluded} use the database:"]
-    lines += [f"  {process}" for process in running[:_LISTED]]
-    if len(running) > _LISTED:
-        lines.append(f"  and {len(running) - _LISTED} more")
-
     seconds = ceil((max(process.until for process in running) - now) / _SECOND)
     raise Refused(
-        "\n".join(lines),
+        f"nothing was changed, because {excluded} use the database:\n{_listed(running)}",
         remedy=f"upgrade one release at a time, or {_how_to_stop(running)};"
         f" a process that has ended can stay listed for {seconds} s; see docs/guides/upgrading.md",
     )
+
+
+def refuse_older(database: Database, release: str, feature: str) -> None:
+    """Raise `Refused` while a process runs that is older than a release."""
+    now = micros(server_time(database))
+    older = [
+        process
+        for process in _recorded(database, now)
+        if _is_live(process.until, now) and is_older(process.release, release)
+    ]
+    if older:
+        raise Refused(
+            f"{feature} needs flowctl {release} on every host, but these still run:\n"
+            + _listed(older),
+            remedy="finish the upgrade of the hosts; see docs/guides/upgrading.md",
+        )
+
+
+def _listed(processes: list[_Process]) -> str:
+    lines = [f"  {process}" for process in processes[:_LISTED]]
+    if len(processes) > _LISTED:
+        lines.append(f"  and {len(processes) - _LISTED} more")
+    return "\n".join(lines)
 
 
 def _is_live(until: int, now: int) -> bool:

@@ -8,6 +8,7 @@ from typing import Any
 from msgspec import Struct
 from peewee import SQL
 
+from flowctl import __version__
 from flowctl.base.text.formatting import plural
 from flowctl.errors import Refused
 from flowctl.model.cluster.fleet import Agent, Deployment, Node, Worker
@@ -74,6 +75,7 @@ from flowctl.state.fleet.worker_beats import write_beats
 from flowctl.state.networks.flow_queries import OwnSocket, with_sockets
 from flowctl.state.networks.removal import remove_if_idle
 from flowctl.state.networks.socket_pauses import IS_PAUSED
+lazy from flowctl.state.db import old_processes
 lazy from flowctl.state.networks import agent_requests
 
 
@@ -198,6 +200,17 @@ class Fleets(Repository):
             *(f"scheduler {name}" for (name,) in leader),
             *(f"agent {name}" for (name,) in agents),
         ]
+
+    @reading
+    def refuse_older_daemons(self, feature: str) -> None:
+        """Refuse a feature that the daemons and workers of the previous release would mishandle.
+
+        The roles `caller` and `metrics` may not read the records of daemons.
+
+        Raises:
+            Refused: a daemon or worker runs that is older than this program.
+        """
+        old_processes.refuse_older(self.database, __version__, feature)
 
     @reading
     def agents(self) -> list[Agent]:
