@@ -12,7 +12,8 @@ from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import network_edits, plugs, recipes, sockets
+from flowctl.services.networks import network_edits, plugs, sockets
+from flowctl.services.networks.plans import Plan
 lazy from flowctl.services import object_names
 lazy from flowctl.services.access import accounts
 lazy from flowctl.services.calls import calls
@@ -33,7 +34,7 @@ class Deletion:
     """The object, and what is deleted with it, as a question names them."""
     carry_out: Callable[[], Iterator[str]]
     """Delete; each step yields a sentence when it is done."""
-    plan: recipes.Plan | None = None
+    plan: Plan | None = None
     warnings: Sequence[str] = ()
     """What `undo` does not bring back."""
 

@@ -21,8 +21,8 @@ lazy from flowctl.services.editing import copies
 lazy from flowctl.services.networks import (
     network_requests,
     renaming,
+    restoring,
     sockets,
-    versions,
     webhook_addresses,
 )
 lazy from flowctl.services.queues import queues
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from flowctl.model.networks.flow import Socket
     from flowctl.services.editing.copies import Copied
     from flowctl.services.networks.network_requests import Requested
-    from flowctl.services.networks.recipes import Plan
+    from flowctl.services.networks.plans import Plan
 
 Run = Callable[[Control, str, str], Any]
 """Changes the object with an address, by an argument that may be empty.
@@ -153,7 +153,7 @@ def _cancel_call(control: Control, name: str, _argument: str) -> CancelledCall:
 
 def _restore_version(control: Control, name: str, _argument: str) -> Plan:
     """Return what was changed."""
-    return versions.restore(control, name)
+    return restoring.restore(control, name)
 
 
 def _delete(kind: str) -> Run:

@@ -27,10 +27,10 @@ from flowctl.services.networks import (
     applying,
     canary_choice,
     recipe_reading,
-    recipes,
     release_checks,
     rollouts,
 )
+from flowctl.services.networks.plans import Plan
 from flowctl.services.records import commit_events
 from flowctl.state.store import Store
 from schedulerd.rollouts import judge_all
@@ -207,7 +207,7 @@ def test_the_way_back_after_a_verdict_names_a_whole_version(release: Release) ->
     assert rollout_reports.reversal(withdrawn).startswith("flowctl restore n@2 ")
 
 
-def checked(control: Control, code: str, share: str | None = None, more: str = "") -> recipes.Plan:
+def checked(control: Control, code: str, share: str | None = None, more: str = "") -> Plan:
     processor = f"{{source: {{code: '{code}'}}, sockets: {{f: {{}}}}, {more}}}"
     text = f"network: n\nprocessors:\n  p: {processor}"
     plans = applying.plan(control, [recipe_reading.parse_recipe(text, "n.yaml", Path("/"))])

@@ -15,7 +15,8 @@ from flowctl.services.calls import schedules
 from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
 from flowctl.services.editing import copies
-from flowctl.services.networks import recipe_reading, recipes, renaming, undo, versions
+from flowctl.services.networks import recipe_reading, recipes, renaming, restoring, undo
+from flowctl.services.networks.plans import Plan
 from flowctl.services.sources.planned_code import Origin
 from flowctl.state.store import Store
 
@@ -32,7 +33,7 @@ processors:
 CHARGE = "charge: {every: 1h}"
 
 
-def apply(control: Control, tasks: str = CHARGE, other: str = "") -> recipes.Plan:
+def apply(control: Control, tasks: str = CHARGE, other: str = "") -> Plan:
     recipe = recipe_reading.from_spec(parse(RECIPE.format(tasks=tasks, other=other)))
     planned = recipes.plan(control, recipe, origin=Origin.RECIPE)
     recipes.apply(control.for_user("cli"), planned)
@@ -80,7 +81,7 @@ def test_it_outlasts_apply_undo_and_restore(control: Control) -> None:
     planned = apply(control, "charge: {timeout: 5s}")
     assert "tasks.charge stays paused: flowctl resume shop/tasks.charge" in planned.warnings
     undo.undo(control)
-    versions.restore(control, "shop@2")
+    restoring.restore(control, "shop@2")
     assert paused(control) == ["shop/tasks.charge"]
 
 

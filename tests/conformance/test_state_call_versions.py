@@ -18,7 +18,15 @@ from flowctl.recipe.changes.diff import with_edited
 from flowctl.services.calls.repeating import Repeat
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import networks, recipe_reading, recipes, renaming, undo, versions
+from flowctl.services.networks import (
+    networks,
+    recipe_reading,
+    recipes,
+    renaming,
+    restoring,
+    undo,
+    versions,
+)
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.runs import replay_plans, replay_sending
 from flowctl.state.store import Store, open_store
@@ -52,7 +60,7 @@ def test_a_processor_has_the_version_that_last_changed_what_it_does(control: Con
     apply(control, shop(processors=(replace(parse, timeout=5.0), store)))
     processors.scale(control, "parse", "3")
     assert numbers(control.store) == {"parse": 2, "store": 1}
-    versions.restore(control, "shop/parse@1")
+    restoring.restore(control, "shop/parse@1")
     assert numbers(control.store) == {"parse": 4, "store": 1}
     undo.undo(control, versions.list_versions(control, "shop")[0].id)
     renaming.rename_processor(control, "store", "depot")

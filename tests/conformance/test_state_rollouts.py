@@ -28,13 +28,13 @@ from flowctl.services.networks import (
     canaries,
     canary_choice,
     recipe_reading,
-    recipes,
     release_checks,
     renaming,
     rollout_ends,
     rollouts,
     versions,
 )
+from flowctl.services.networks.plans import Plan
 from flowctl.state.store import Store
 from tests.servers.postgres import PostgresServer
 from tests.support import stores
@@ -65,7 +65,7 @@ def deployed(control: Control) -> Control:
     return control
 
 
-def plan(control: Control, code: str, network: str = "n", **keys: Any) -> recipes.Plan:
+def plan(control: Control, code: str, network: str = "n", **keys: Any) -> Plan:
     values = {"source": {"code": code}, "sockets": {"f": {}}, **keys}
     text = json.dumps({"network": network, "processors": {"p": values}})
     (planned,) = applying.plan(control, [recipe_reading.parse_recipe(text, "n.yaml", Path("/"))])

@@ -18,7 +18,15 @@ from flowctl.model.networks.limits import Scale
 from flowctl.model.states import Desired
 from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import networks, recipe_reading, recipes, renaming, undo, versions
+from flowctl.services.networks import (
+    networks,
+    recipe_reading,
+    recipes,
+    renaming,
+    restoring,
+    undo,
+    versions,
+)
 from flowctl.state.store import Store
 from tests.conformance.test_state_released import released, released_url
 from tests.servers.postgres import PostgresServer
@@ -81,7 +89,7 @@ def test_a_deleted_network_is_restored(control: Control) -> None:
     before = control.store.flows.spec("shop")
     networks.delete(control, "shop", force=True)
     assert numbers(control) == [2, 1]
-    versions.restore(control, "shop@1")
+    restoring.restore(control, "shop@1")
     assert control.store.flows.spec("shop") == before
     newest = versions.list_versions(control, "shop")[0]
     assert (newest.version, newest.action, newest.comment) == (3, "restore", "restored shop@1")
@@ -93,9 +101,9 @@ def test_processor_locked_by_another_user_is_not_restored(control: Control) -> N
     ana = dataclasses.replace(control, author=Author(who="ana@host", interface="cli"))
     locks.lock(ana, "processor", "parse")
     with pytest.raises(Refused, match="processor parse is locked by ana@host"):
-        versions.restore(control, "shop@1")
+        restoring.restore(control, "shop@1")
     assert numbers(control) == [2, 1]
-    versions.restore(ana, "shop@1")
+    restoring.restore(ana, "shop@1")
 
 
 def test_autoscaling_is_not_part_of_a_version(control: Control, store: Store) -> None:
@@ -109,7 +117,7 @@ def test_autoscaling_is_not_part_of_a_version(control: Control, store: Store) ->
     store.flows.rewrite("shop", "parse", replace(found.spec, concurrency=8), receipt=None)
     assert [concurrency_at(control, f"shop@{number}") for number in (1, 2, 3)] == [1, 1, 8]
     for number, expected in ((2, 3), (1, 1)):  # within the bounds of version 2; version 1 has none
-        versions.restore(control, f"shop@{number}")
+        restoring.restore(control, f"shop@{number}")
         assert processors.find(control, "parse").spec.concurrency == expected
 
 
@@ -143,7 +151,7 @@ def test_versions_have_the_names_of_their_time(control: Control) -> None:
     assert versions.spec(control, versions.address(control, "till@1")) == replace(
         before, name="till"
     )
-    versions.restore(control, "till@1")
+    restoring.restore(control, "till@1")
     assert control.store.flows.spec("till").plugs == before.plugs
 
 
@@ -165,7 +173,7 @@ def test_versions_follow_a_renamed_network(control: Control, store: Store) -> No
     store._database.run(rename, Mode.WRITE)
     assert (numbers(control), sorted(numbers(control, "till"))) == ([], [1, 2, 3, 4])
     assert [concurrency_at(control, f"till@{number}") for number in (1, 3, 4)] == [1, 1, 3]
-    versions.restore(control, "till@3")
+    restoring.restore(control, "till@3")
     assert control.store.flows.processor("parse", "till").spec.concurrency == 1
 
 
@@ -197,7 +205,7 @@ def test_changes_of_the_release_are_versions(
     with log_in(released_url, tmp_path) as control:
         assert numbers(control) == [2, 1]
         assert [concurrency_at(control, f"shop@{number}") for number in (1, 2)] == [2, 3]
-        versions.restore(control, "shop@1")
+        restoring.restore(control, "shop@1")
         assert released.flows.processor("parse", "shop").spec.concurrency == 2
         assert numbers(control) == [3, 2, 1]
 
@@ -229,13 +237,13 @@ def test_accounts_read_and_make_versions(team: Team, tmp_path: Path) -> None:
         with log_in(team.url("versions_operator"), tmp_path) as operator:
             processors.scale(operator, "parse", "3")
             with pytest.raises(Denied):
-                versions.restore(operator, "shop@1")
+                restoring.restore(operator, "shop@1")
         with log_in(team.url("versions_viewer"), tmp_path) as viewer:
             assert [entry.who for entry in versions.list_versions(viewer, "shop")] == [
                 "versions_operator", "versions_developer", "versions_developer",
             ]  # fmt: skip
             assert concurrency_at(viewer, "shop@1") == 1
             with pytest.raises(Denied):
-                versions.restore(viewer, "shop@1")
-        versions.restore(developer, "shop@1")
+                restoring.restore(viewer, "shop@1")
+        restoring.restore(developer, "shop@1")
         assert numbers(developer) == [4, 3, 2, 1]

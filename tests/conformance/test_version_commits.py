@@ -16,11 +16,12 @@ from flowctl.services.networks import (
     applying,
     canaries,
     older_commits,
-    recipes,
+    restoring,
     rollout_ends,
     undo,
     versions,
 )
+from flowctl.services.networks.plans import Plan
 from flowctl.state.store import Store
 from tests.conformance.test_state_rollouts import connect, plan
 from tests.support.advice import run_command
@@ -34,7 +35,7 @@ def me(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
 
 def reviewed(
     control: Control, commit: int, code: int = 0, concurrency: int = 1, **options: Any
-) -> recipes.Plan:
+) -> Plan:
     """Plan a commit from a shallow clone; commit 3 has the parent 2, and by default the code 3."""
     checkout = Checkout(
         commit=str(commit) * 40,
@@ -99,7 +100,7 @@ def test_the_late_job_of_a_revert_does_not_replace_a_newer_commit(me: Control) -
 def test_a_late_job_after_a_rollback_is_warned_of(me: Control) -> None:
     deploy(me, 1)
     deploy(me, 3)
-    versions.restore(me, "n@1")
+    restoring.restore(me, "n@1")
     (warning,) = reviewed(me, 2).warnings
     assert "older than commit 333333333333, which network n has run before" in warning
 
@@ -131,7 +132,7 @@ def test_other_changes_keep_the_commit_or_return_to_an_earlier_one(me: Control) 
     deploy(me, 2)
     undo.undo(me)
     undo.redo(me)
-    versions.restore(me, "n@1")
+    restoring.restore(me, "n@1")
     for line in ("scale n/p=3", "update processor n/p --env A=1", "rename network n m -y"):
         assert run_command(me, line.split())[0] == 0, line
     assert commits(me, "m").startswith("1 2 1 2 1 1 1+")

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from flowctl.errors import FlowError, NotFound
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.control import Control
-from flowctl.services.networks import undo, versions
+from flowctl.services.networks import restoring, undo, versions
 from tests.properties.test_undo_properties import ACTS, Act, base, begin, do, me
 
 __all__ = ["base"]  # a fixture
@@ -52,5 +52,5 @@ def test_versions_match_past_states(base: Control, acts: Sequence[Act], chosen: 
     assert [of(base, number) for number in range(len(seen))] == seen
     number = chosen % len(seen)
     if seen[number] is not None:
-        versions.restore(me(base), f"shop@{number}")
+        restoring.restore(me(base), f"shop@{number}")
         assert present(base) == seen[number]

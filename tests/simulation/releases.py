@@ -28,14 +28,15 @@ from flowctl.services.networks import (
     operating_state,
     recipe_reading,
     release_checks,
+    restoring,
     rollout_ends,
     rollouts,
     stable_versions,
     undo,
     versions,
 )
+from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.recipe_reading import Recipe
-from flowctl.services.networks.recipes import Plan
 from tests.simulation.course import Outcome
 from tests.simulation.laws import Violation
 from tests.simulation.release_grammar import NETWORK, ReleaseFlow
@@ -140,7 +141,7 @@ class _History:
                 self._reverse(name)
         elif name == "restore":
             stable = [e for e in stable_versions.releases(self._user, NETWORK) if e.version]
-            versions.restore(self._user, f"{NETWORK}@{stable[choice % len(stable)].version}")
+            restoring.restore(self._user, f"{NETWORK}@{stable[choice % len(stable)].version}")
         elif name in ("scale", "pause", "pause schedule"):
             self._operate(name, choice)
 
@@ -154,9 +155,7 @@ class _History:
         self._jobs.remove(job)
 
         live = self._live_commit()
-        again = release_checks.replanner(
-            self._user, [self._recipes[job.commit]], [job.planned], _REQUEST
-        )
+        again = applying.replanner(self._user, [self._recipes[job.commit]], [job.planned], _REQUEST)
         try:
             applying.carry_out(self._user, [job.planned], plan_again=again)
         except Refused as refusal:

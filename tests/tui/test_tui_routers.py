@@ -5,7 +5,7 @@ import pytest
 from flowctl.model.local_run import Ending, Trial
 from flowctl.services.control import Control
 from flowctl.services.editing import drafts
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 from tests.support.cluster import until
 from tests.support.editors import confirm_draft
 from tests.support.screen import Home, Screen

@@ -46,7 +46,7 @@ from flowctl.output.render.networks.rollouts import rollout_lines
 from flowctl.recipe.syntax.times import moment, seconds
 from flowctl.services.control import Control
 from flowctl.services.networks.checkouts import with_checkout
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 from flowctl.services.object_names import the_network
 lazy from flowctl.cli.frame.progress import Progressing
 lazy from flowctl.output.render.networks.comparisons import comparison_lines
@@ -354,7 +354,7 @@ def apply(
 
         again = None
         if not (was_shown or plan_file):  # a user who has reviewed a plan gets that plan, or none
-            replan = release_checks.replanner(control, parsed_recipes, plans, request)
+            replan = applying.replanner(control, parsed_recipes, plans, request)
             again = partial(_plan_again, session, replan, strict=strict)
         acting = control.with_comment(comment)
         carry_out(session, acting, plans, wait=wait, limit=limit, plan_again=again)

@@ -44,7 +44,7 @@ from flowctl.recipe.changes.change_text import summary
 from flowctl.recipe.load.build import default_module
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.control import Control
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 lazy from flowctl.services.cluster import health, processors
 lazy from flowctl.services.networks import network_edits, plugs, sockets, tasks, webhook_addresses
 

@@ -18,7 +18,7 @@ from flowctl.output.render.basics.table import tables
 from flowctl.output.render.networks import versions as view
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.object_names import refuse_unknown
-lazy from flowctl.services.networks import recipes
+lazy from flowctl.services.networks import recipes, restoring
 lazy from flowctl.services.networks import versions as service
 
 versions_app = command_app()
@@ -103,10 +103,10 @@ def restore(
     limit = seconds(timeout)
 
     with session.control() as control:
-        plans = [service.plan(control, version)]
+        plans = [restoring.plan(control, version)]
         if dry_run:
             show_plans(session, [recipes.with_affected(control, planned) for planned in plans])
             return
         confirm(session, control, plans, f"Restore {version}?", yes=yes)
-        acting = service.with_restore_comment(control, version, comment)
+        acting = restoring.with_restore_comment(control, version, comment)
         carry_out(session, acting, plans, wait=wait, limit=limit, action="restore")

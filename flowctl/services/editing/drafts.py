@@ -21,9 +21,15 @@ from flowctl.recipe.syntax.scalars import is_identifier
 from flowctl.services.control import Control
 from flowctl.services.editing.draft_store import DraftStore
 from flowctl.services.networks.network_edits import Edit
+from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.recipe_reading import Recipe
-from flowctl.services.networks.recipes import Plan
-lazy from flowctl.services.networks import applying, network_edits, recipe_reading, recipes
+lazy from flowctl.services.networks import (
+    applying,
+    network_edits,
+    recipe_reading,
+    recipes,
+    release_checks,
+)
 
 
 def edit(draft: Draft, description: str, change: Edit) -> Draft:
@@ -69,7 +75,7 @@ def plan(control: Control, draft: Draft) -> Plan:
         RecipeError: the draft is invalid together with the changes of other users.
         NotFound: another user deleted the network.
     """
-    return applying.with_warnings(control, [_merge(control, draft)])[0]
+    return release_checks.review_networks(control, [_merge(control, draft)])[0]
 
 
 def _merge(control: Control, draft: Draft) -> Plan:

@@ -15,7 +15,7 @@ from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import save_rejected
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 lazy from flowctl.recipe.load.dump import dump
 lazy from flowctl.services.cluster import fleet, processors
 lazy from flowctl.services.networks import (
@@ -24,6 +24,7 @@ lazy from flowctl.services.networks import (
     plugs,
     recipe_reading,
     recipes,
+    release_checks,
     sockets,
 )
 
@@ -175,7 +176,7 @@ def plan_edit(control: Control, changed: TextDraft) -> Plan:
     if planned.changes.is_empty and spec.comments == changed.live.comments:
         raise Refused("the text describes the current state: nothing was changed")
 
-    return applying.with_warnings(control, [planned])[0]
+    return release_checks.review_networks(control, [planned])[0]
 
 
 def _with_processor(control: Control, changed: TextDraft, spec: NetworkSpec) -> Plan:

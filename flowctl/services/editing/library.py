@@ -29,7 +29,7 @@ from flowctl.model.networks.limits import Scale
 from flowctl.model.networks.naming import nearest, plug_name
 from flowctl.services.control import Control
 from flowctl.services.networks.network_edits import Edit
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 lazy from flowctl.recipe.load import canvases
 lazy from flowctl.recipe.load.nodes import is_without_code, no_source
 lazy from flowctl.recipe.syntax import expression

@@ -48,8 +48,8 @@ from flowctl.recipe.changes.changed_functions import socket_of
 from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
 from flowctl.services.local.trials import TIME_LIMIT
+from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.recipe_reading import Recipe
-from flowctl.services.networks.recipes import Plan
 from flowctl.services.sources.project_code import stored_blobs
 lazy from flowctl.planning import comparison_totals
 lazy from flowctl.recipe.changes import changed_functions

@@ -1,7 +1,8 @@
 """The steps of `flowctl apply`, for the command line, the cockpit and the client.
 
 Recipes go through `plan` and `carry_out`. Drafts and edited texts are merged with concurrent
-changes by their editors, and then go through the same `with_warnings` and `apply`.
+changes by their editors, and then go through the same `apply`. All checks are in
+`release_checks.py`.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -13,39 +14,30 @@ from msgspec.structs import replace
 
 from flowctl.base.clock import within
 from flowctl.base.system import platforms
-from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Conflict, Denied, Refused
 from flowctl.model.addresses import has_network, network_in
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
-from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
-from flowctl.model.networks.naming import plug_queue
+from flowctl.model.networks.flow import PlugSpec, ProcessorSpec
 from flowctl.recipe.changes.change_text import summary
-from flowctl.recipe.changes.diff import with_edited
 from flowctl.services.control import Control
+from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.recipe_reading import Recipe
-from flowctl.services.networks.recipes import Plan
-from flowctl.services.sources.env_files import SHELL
 from flowctl.services.sources.planned_code import Origin
 lazy from flowctl.planning import findings, rollout_reports
 lazy from flowctl.services import change_log
-lazy from flowctl.services.access import secret_values
-lazy from flowctl.services.cluster import connections, health
+lazy from flowctl.services.cluster import health
 lazy from flowctl.services.networks import (
     canaries,
     comments,
-    edited_files,
-    embedded_recipes,
-    environment_plans,
     outdated_copies,
-    recipe_reading,
     recipes,
+    release_checks,
     release_order,
     renamed_queues,
     renaming,
     rollouts,
     saved_plans,
     stable_versions,
-    webhook_addresses,
 )
 
 _ATTEMPTS = 5
@@ -76,61 +68,36 @@ def plan(control: Control, read_recipes: Sequence[Recipe]) -> list[Plan]:
         Refused: the code of a processor does not exist.
     """
     read_recipes = [recipes.as_copy(control, recipe) for recipe in read_recipes]
-    environment_plans.check_needed(control, read_recipes)
-    if any(processor.network for recipe in read_recipes for processor in recipe.spec.processors):
-        embedded_recipes.check(control, read_recipes)
-    return _review(
-        control, [recipes.plan(control, recipe, origin=Origin.RECIPE) for recipe in read_recipes]
-    )
+    release_checks.check_recipes(control, read_recipes)
+
+    plans = [recipes.plan(control, recipe, origin=Origin.RECIPE) for recipe in read_recipes]
+    return release_checks.review_networks(control, plans)
 
 
 def reload(control: Control, content: bytes, source: str) -> list[Plan]:
     """Return the plans that the file `source` contains; see `saved_plans.reload`."""
-    return _review(control, saved_plans.reload(control, content, source))
+    return release_checks.review_networks(control, saved_plans.reload(control, content, source))
 
 
-def _review(control: Control, plans: Sequence[Plan]) -> list[Plan]:
-    return with_warnings(control, [_with_edited_code(control, planned) for planned in plans])
+def replanner(
+    control: Control,
+    parsed: Sequence[Recipe],
+    plans: Sequence[Plan],
+    request: release_checks.Request,
+) -> Callable[[Plan], Plan]:
+    """Return the function that makes one of the plans of these recipes again, for `carry_out`."""
+    by_network = {one.changes.network: recipe for one, recipe in zip(plans, parsed, strict=True)}
 
+    def plan_again(outdated: Plan) -> Plan:
+        network = outdated.changes.network
+        live = next((one.commit for one in control.store.journal.checkouts(network, 1)), "")
+        second = replace(request, was_overtaken=live != outdated.live_commit)
 
-def with_warnings(control: Control, plans: Sequence[Plan]) -> list[Plan]:
-    """Add probable mistakes to plans.
-
-    The last plan also gets the warnings about all of them together.
-    """
-    specs = [planned.recipe.spec for planned in plans]
-    warnings = [recipe_reading.warnings(spec) for spec in specs]
-    if warnings:
-        warnings[-1] += connections.warnings(control, specs)
-    return [
-        replace(planned, warnings=(*planned.warnings, *more))
-        for planned, more in zip(plans, warnings, strict=True)
-    ]
-
-
-def _with_edited_code(control: Control, planned: Plan) -> Plan:
-    """Add to a plan the running code that differs from its recipe."""
-    if planned.revision is None:
+        (planned,) = release_checks.review(control, plan(control, [by_network[network]]), second)
+        planned.refuse()
         return planned
-    spec = planned.recipe.spec
-    edited = edited_files.find_edited(control, spec.name, spec.processors)
-    return replace(
-        planned,
-        changes=with_edited(planned.changes, spec, edited.files),
-        warnings=(
-            *edited_files.written_copy_warnings(control, planned.changes),
-            *planned.warnings,
-            *edited.warnings(),
-            *_overridden_sockets(control, spec),
-        ),
-    )
 
-
-def _overridden_sockets(control: Control, spec: NetworkSpec) -> Iterator[str]:
-    names = {processor.name for processor in spec.processors}
-    for socket in control.store.flows.sockets(spec.name):
-        if socket.task and socket.task.code and socket.processor in names:
-            yield f"{socket.name} runs code that overrides its function, not that of the recipe"
+    return plan_again
 
 
 def carry_out(
@@ -233,7 +200,7 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Applied:
         ended = f"canary {planned.replaces.name} {'withdrawn' if changes.is_empty else 'replaced'}"
         sentence = f"{planned.subject}: {ended}" if changes.is_empty else f"{sentence}; {ended}"
 
-    notes = tuple(_notes(control, planned))
+    notes = release_checks.notes(control, planned)
     rollout = canaries.await_start(control, changes.network) if planned.canary else None
     if rollout:
         sentence += f"; {canaries.start_text(rollout)}"
@@ -243,7 +210,7 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Applied:
 def _apply_with_new_names(control: Control, planned: Plan) -> None:
     changes = planned.changes
     spec = planned.recipe.spec
-    recipes.check(control, planned)
+    release_checks.enforce(control, planned)
 
     def act() -> None:
         # First, since new names change the revision.
@@ -267,35 +234,8 @@ def _refresh(control: Control, planned: Plan, action: str) -> Applied:
             done = "comments changed"
     is_changed = outdated_copies.renew(control, name)
     sentence = f"{planned.subject}: {'copies of other networks updated' if is_changed else done}"
-    notes = tuple(_notes(control, planned))
+    notes = release_checks.notes(control, planned)
     return Applied(plan=planned, is_changed=is_changed, sentence=sentence, notes=notes)
-
-
-def _waiting_notes(planned: Plan) -> Iterator[str]:
-    """Yield what becomes of the messages whose consumer has changed."""
-    spec = planned.recipe.spec
-    targets = {plug_queue(spec.name, plug): plug.target for plug in spec.plugs}
-    for queue, count in planned.waiting.items():
-        if queue in targets:
-            yield (
-                f"{plural(count, 'message')} in {queue} will go to its new target, {targets[queue]}"
-            )
-        else:
-            yield f"{plural(count, 'message')} left in {queue}: flowctl queue move {queue} OTHER"
-
-
-def _notes(control: Control, planned: Plan) -> Iterator[str]:
-    yield from _waiting_notes(planned)
-    yield from environment_plans.notes(control, planned.recipe, planned.changes)
-    if any(spec.network or spec.all_secrets() for spec in planned.recipe.spec.processors):
-        for secret in secret_values.missing_secrets(control, planned.changes.network):
-            yield f"secret {secret} has no value: flowctl secret set {secret}"
-    yield from canaries.notes(control, planned)
-    yield from webhook_addresses.notes(control, planned.recipe.spec, planned.changes)
-    for change in planned.changes.changes:
-        files = [file for file in change.edited if file != SHELL]
-        if files and not (isinstance(change.after, ProcessorSpec) and change.after.source.snapshot):
-            yield f"changed on disk since {change.name} loaded it: {first_of(files)}"
 
 
 def by_dependency(plans: Sequence[Plan]) -> list[Plan]:

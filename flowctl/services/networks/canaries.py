@@ -19,7 +19,7 @@ from flowctl.planning.rollout_reports import sentence
 from flowctl.recipe.changes.diff import diff
 from flowctl.services.cluster.health import first_line
 from flowctl.services.control import Control
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 lazy from flowctl.recipe.changes import canary_changes
 lazy from flowctl.services import waiting
 lazy from flowctl.services.networks import edited_files

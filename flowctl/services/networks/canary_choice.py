@@ -13,7 +13,7 @@ from flowctl.portable.tasks.durations import LONGEST_DELAY
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.syntax.units import parse_share
 from flowctl.services.control import Control
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 lazy from flowctl.recipe.syntax import scalars
 lazy from flowctl.services.networks import canaries, known_files, versions
 

@@ -18,7 +18,7 @@ from flowctl.planning.forecast import Forecast, forecast, with_network
 from flowctl.planning.moving.layout import Layout, owner_of
 from flowctl.planning.placement import Key
 from flowctl.services.control import Control
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 lazy from flowctl.services.networks import embedded_recipes
 
 

@@ -10,17 +10,20 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import Denied
 from flowctl.model.cluster.fleet import WrittenCopy
 from flowctl.model.cluster.requests import CodeQuery, RequestKind
-from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.states import AgentStatus
-from flowctl.recipe.changes.diff import Changes
+from flowctl.recipe.changes.diff import Changes, with_edited
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest, from_agents
 lazy from flowctl.planning import written_copies
+lazy from flowctl.services.networks.plans import Plan
+lazy from flowctl.services.sources.planned_code import Origin
 
 ANSWER_TIMEOUT = 5.0
 """Seconds to wait for the answers of agents."""
@@ -140,3 +143,29 @@ def _summarize(answers: Iterable[AgentResponse], names: set[str], silent: set[st
         },
         silent=tuple(sorted(silent)),
     )
+
+
+def review(control: Control, planned: Plan) -> Plan:
+    """Add to the plan of a recipe the running code that differs from that recipe."""
+    if planned.revision is None or planned.origin is Origin.EDIT:
+        return planned
+
+    spec = planned.recipe.spec
+    edited = find_edited(control, spec.name, spec.processors)
+    return replace(
+        planned,
+        changes=with_edited(planned.changes, spec, edited.files),
+        warnings=(
+            *written_copy_warnings(control, planned.changes),
+            *planned.warnings,
+            *edited.warnings(),
+            *_overridden_sockets(control, spec),
+        ),
+    )
+
+
+def _overridden_sockets(control: Control, spec: NetworkSpec) -> Iterator[str]:
+    names = {processor.name for processor in spec.processors}
+    for socket in control.store.flows.sockets(spec.name):
+        if socket.task and socket.task.code and socket.processor in names:
+            yield f"{socket.name} runs code that overrides its function, not that of the recipe"

@@ -21,9 +21,9 @@ from flowctl.model.networks.naming import nearest, plug_name
 from flowctl.model.networks.nodes import CANVASES
 from flowctl.services.control import Control
 from flowctl.services.networks.networks import waiting_text
+from flowctl.services.networks.plans import Plan
 from flowctl.services.sources.planned_code import Origin
 lazy from flowctl.recipe.load import validate as validation
-lazy from flowctl.recipe.load.unsafe_settings import setting_warnings
 lazy from flowctl.recipe.load.validate_edit import validate_edit
 lazy from flowctl.services.networks import affected, recipe_reading, recipes
 lazy from flowctl.services.queues import needed_steps
@@ -39,7 +39,7 @@ def edit(
     may_create: bool = False,
     origin: Origin = Origin.EDIT,
     environment: str | None = None,
-) -> recipes.Plan:
+) -> Plan:
     """Plan an edit of a network and validate the result.
 
     Raises:
@@ -56,14 +56,7 @@ def edit(
     target = validate(present, change(present))
     # Compared with the network that was edited, so that the plan does not revert changes of others.
     recipe = recipe_reading.Recipe(spec=target, source="", environment=environment)
-    planned = recipes.plan(control, recipe, since, origin=origin)
-    return replace(planned, warnings=(*planned.warnings, *_new_warnings(present, target)))
-
-
-def _new_warnings(present: NetworkSpec, target: NetworkSpec) -> list[str]:
-    """Return the warnings about unsafe settings that an edit causes."""
-    known = setting_warnings(present)
-    return [warning for warning in setting_warnings(target) if warning not in known]
+    return recipes.plan(control, recipe, since, origin=origin)
 
 
 def validate(present: NetworkSpec, target: NetworkSpec) -> NetworkSpec:
@@ -98,7 +91,7 @@ def _problems(spec: NetworkSpec) -> tuple[Problem, ...]:
     return ()
 
 
-def carry_out(control: Control, planned: recipes.Plan, *, force: bool = False) -> recipes.Plan:
+def carry_out(control: Control, planned: Plan, *, force: bool = False) -> Plan:
     """Apply a planned change and return it.
 
     Raises:
@@ -121,7 +114,7 @@ def carry_out(control: Control, planned: recipes.Plan, *, force: bool = False) -
     return planned
 
 
-def _verb(planned: recipes.Plan) -> str:
+def _verb(planned: Plan) -> str:
     """Return the action for the change log: `update`, unless objects are only added or removed."""
     actions = {change.action for change in planned.changes.changes if change.kind != "network"}
     if "add" in actions and "remove" not in actions:

@@ -8,7 +8,7 @@ from flowctl.errors import Refused
 from flowctl.model.networks.commit import Checkout
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.control import Control
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 lazy from flowctl.services.networks import known_files, stable_versions
 
 _REMEDY = "apply the newer commit; to deploy this one on purpose, add --allow-older"

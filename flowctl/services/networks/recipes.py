@@ -1,12 +1,11 @@
 """Plans, applies and exports recipes; `recipe_reading.py` reads them.
 
 `plan` compares a recipe with the stored network, and notes the revision of that network, which each
-change increases. `apply` stores the changes only if the revision is still the same. Commands go
-through `applying.py`, which adds warnings and waiting.
+change increases. `apply` stores the changes only if the revision is still the same. Both make the
+checks of `release_checks.py`. Commands go through `applying.py`, which adds waiting.
 """
 
-from collections.abc import Callable, Collection, Mapping, Sequence
-from functools import partial
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
@@ -14,136 +13,46 @@ from flowctl.base.system import ssh_calls
 from flowctl.base.text.environments import in_environment
 from flowctl.errors import (
     Conflict,
-    Denied,
-    FlowError,
-    InvalidInput,
     NotFound,
     Refused,
 )
-from flowctl.model.addresses import QueueName, has_network, network_in
 from flowctl.model.cluster.access import Right
-from flowctl.model.cluster.rollouts import PlannedRollout, Rollout
+from flowctl.model.cluster.rollouts import Rollout
 from flowctl.model.networks.flow import (
     Network,
     NetworkSpec,
-    PlugSpec,
-    ProcessorSpec,
     Source,
 )
-from flowctl.model.networks.snapshots import CodeChange
-from flowctl.model.networks.words import Words, words_for
-from flowctl.model.summaries import AffectedWork
-from flowctl.recipe.changes.diff import Changes, diff, differences, with_edited
+from flowctl.recipe.changes.diff import Changes, diff, with_edited
 from flowctl.recipe.load.tasks import text_of
 from flowctl.services.control import Control
 from flowctl.services.daemons.host_limits import usable_cores
-from flowctl.services.networks.pinned_containers import check_engines
+from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.recipe_reading import Recipe
-from flowctl.services.sources.env_files import EnvFiles
 from flowctl.services.sources.planned_code import Origin, PlannedCode
 from flowctl.services.sources.project_code import ProjectCode
-lazy from flowctl.recipe.changes import canary_changes
 lazy from flowctl.recipe.load.dump import dump
 lazy from flowctl.recipe.load.pages import without_missing
 lazy from flowctl.services import change_log
-lazy from flowctl.services.access import former_rights, secret_values
+lazy from flowctl.services.access import former_rights
 lazy from flowctl.services.cluster import extensions
 lazy from flowctl.services.networks import (
     affected,
     affected_schedules,
-    changed_events,
-    changed_types,
     comments,
     environment_plans,
     operating_state,
     recipe_reading,
-    refused_processors,
+    release_checks,
     renamed_queues,
     rollout_ends,
 )
-lazy from flowctl.services.queues import foreign_queues
 lazy from flowctl.services.sources import env_files
 lazy from flowctl.services.sources.applications import Discovery
 
 Present = tuple[NetworkSpec | None, int | None]
 """A network and the revision at which it was read."""
 NOTHING: Present = (None, None)
-
-
-class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """The changes that applying a recipe makes to a network at a given revision."""
-
-    recipe: Recipe
-    revision: int | None
-    """The revision of the network that the plan was made from; None if there is no network."""
-    changes: Changes
-    waiting: dict[QueueName, int]
-    """Number of messages in each queue that loses its consumer; they stay there."""
-    affected: tuple[AffectedWork, ...] = ()
-    """The work of changed processors, if `with_affected` counted it."""
-    warnings: tuple[str, ...] = ()
-    """What is valid, but may not be what the user expects."""
-    informative: tuple[str, ...] = ()
-    """Those of `warnings` that no change of the recipe avoids; `--strict` accepts them."""
-    env_files: EnvFiles | None = None
-    stable: NetworkSpec | None = None
-    """The network that `changes` begin with; during a rollout its stable version, or its trial."""
-    canary: PlannedRollout | None = None
-    replaces: Rollout | None = None
-    """The running canary, which applying the plan withdraws."""
-    continues: Rollout | None = None
-    """The running canary, if the plan has the same files and so no changes."""
-    refusals: tuple[FlowError, ...] = ()
-    """Why it cannot be applied."""
-    is_checked: bool = False
-    """Whether `refusals` include those of `with_checks`."""
-    live_commit: str | None = None
-    """The commit that `older_commits.review` has found live; empty for none."""
-    code: tuple[CodeChange, ...] | None = None
-    """The changed files, if this is a comparison of two versions."""
-
-    @property
-    def has_effect(self) -> bool:
-        """Whether applying it changes the network, or ends a canary."""
-        return self.changes.new or not self.changes.is_empty or self.replaces is not None
-
-    @property
-    def has_code_in_place(self) -> bool:
-        """Whether its new code is in a folder of the hosts, which no version identifies."""
-        specs = (change.after for change in canary_changes.new_code(self.changes))
-        return any(isinstance(spec, ProcessorSpec) and spec.source.is_in_place for spec in specs)
-
-    def with_warning(self, text: str) -> Plan:
-        """Return the plan with a further warning."""
-        return msgspec.structs.replace(self, warnings=(*self.warnings, text))
-
-    def with_notice(self, text: str) -> Plan:
-        """Return the plan with a further warning, which `--strict` accepts."""
-        informative = (*self.informative, text)
-        return msgspec.structs.replace(self.with_warning(text), informative=informative)
-
-    def with_refusal(self, refusal: FlowError) -> Plan:
-        """Return the plan with a further reason why it cannot be applied."""
-        return msgspec.structs.replace(self, refusals=(*self.refusals, refusal))
-
-    def refuse(self) -> None:
-        """Raise the first refusal, if there is one."""
-        for refusal in self.refusals:
-            raise refusal
-
-    @property
-    def words(self) -> Words:
-        """The words of the user of the network, also if the plan removes all its tasks."""
-        removals = (
-            () if self.changes.of("processor", "add") else self.changes.of("processor", "remove")
-        )
-        removed = [change.before for change in removals if isinstance(change.before, ProcessorSpec)]
-        return words_for([*self.recipe.spec.processors, *removed])
-
-    @property
-    def subject(self) -> str:
-        """The network in the words of its user, such as `app shop`."""
-        return f"{self.words.network} {self.changes.network}"
 
 
 def module_text(control: Control, network: str, source: Source) -> tuple[str, str] | None:
@@ -201,8 +110,6 @@ def plan(
         edited[name] = (*edited.get(name, ()), *paths)
     changes = with_edited(changes, spec, edited)
     recipe = msgspec.structs.replace(recipe, spec=spec, blobs=projects.blobs)
-    if warns:
-        notes += _notes_on_changes(control, changes, recipe, origin)
     planned = Plan(
         recipe=recipe,
         revision=revision,
@@ -212,7 +119,10 @@ def plan(
         informative=tuple(state_notes),
         env_files=files,
         stable=stored,
+        origin=origin,
     )
+    if warns:
+        planned = release_checks.with_warnings(control, planned)
     running = _replaced_rollout(control, spec.name, origin) if stored else None
     return _replacing(control, planned, running) if running else planned
 
@@ -285,29 +195,6 @@ def _with_kept_pages(
     return spec, []
 
 
-def _notes_on_changes(
-    control: Control, changes: Changes, recipe: Recipe, origin: Origin
-) -> list[str]:
-    """Return what users should know about the effects of changes that lead to this recipe."""
-    spec = recipe.spec
-    notes: list[str] = []
-    notes += affected.rule_warnings(control, changes)
-    notes += affected.step_warnings(control, changes, spec)
-    notes += affected.socket_pause_notes(control, changes, spec)
-    notes += refused_processors.warnings(control, spec)
-    notes += renamed_queues.move_notes(changes)
-    notes += renamed_queues.renaming_notes(changes, spec)
-    if changes.new and origin is not Origin.VERSION:
-        notes += former_rights.warnings(control, spec.name)
-        notes += affected_schedules.deletion_warnings(control, spec.name)
-        notes += renamed_queues.former_name_warnings(control, spec.name)
-    if changes.of("socket"):
-        notes += changed_events.warnings(control, changes)
-    if recipe.parameters:
-        notes += changed_types.warnings(control, changes, spec, recipe.parameters)
-    return notes
-
-
 def _with_new_applications(
     control: Control, recipe: Recipe, present: NetworkSpec | None, origin: Origin, *, warns: bool
 ) -> Recipe:
@@ -375,7 +262,7 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
             socket.
         NotFound: a plug leads to a socket of another network that does not exist.
     """
-    check(control, planned)
+    release_checks.enforce(control, planned)
     if planned.changes.new and action != "restore":  # a version continues its deleted network
         former_rights.end(control, planned.changes.network)
     if planned.changes.of("socket", "add") and renamed_queues.are_recent(control):
@@ -470,71 +357,6 @@ def apply_comments(control: Control, planned: Plan, action: str) -> bool:
 
 def _command(planned: Plan) -> str:
     return f"flowctl apply {planned.recipe.source or '-'}"
-
-
-def check(control: Control, planned: Plan) -> None:
-    """Refuse a plan that may not or cannot be applied."""
-    planned.refuse()
-    if not planned.is_checked:
-        for step in _checks(control, planned):
-            step()
-
-
-def _checks(control: Control, planned: Plan) -> list[Callable[[], None]]:
-    """Return the checks that the transaction of a plan does not make.
-
-    The user may lack the rights for it, an agent may be unable to run one of its containers, or one
-    of its queues may belong to another application.
-    """
-    changes = planned.changes
-    return [
-        partial(control.may_write, Right.DEVELOP, changes.network),
-        partial(environment_plans.check, control, planned.recipe, changes),
-        partial(check_links, control, changes),
-        partial(check_engines, control, planned.recipe.spec),
-        partial(foreign_queues.check, control, changes),
-    ]
-
-
-def with_checks(control: Control, planned: Plan, together: Collection[str]) -> Plan:
-    """Return a plan with the refusals of `check`, and those that its transaction would have.
-
-    `together` are the networks that change with it.
-    """
-    if not planned.has_effect:
-        return planned
-
-    changes = planned.changes
-    others = {*together} - {changes.network}
-    changed = (*differences(changes), *(planned.replaces.tried if planned.replaces else ()))
-    entry = change_log.entry_of(control, "apply", "", changes.network, changed)
-    in_transaction: list[Callable[[], None]] = [
-        partial(control.store.flows.check, changes, planned.recipe.spec, others),
-        partial(control.store.journal.check_locks, entry),
-        partial(_check_secret_key, control, planned),
-    ]
-
-    for step in (*_checks(control, planned), *in_transaction):
-        try:
-            step()
-        except (Conflict, Denied, InvalidInput, NotFound, Refused) as refusal:
-            planned = planned.with_refusal(refusal)
-    return msgspec.structs.replace(planned, is_checked=True)
-
-
-def _check_secret_key(control: Control, planned: Plan) -> None:
-    if planned.env_files and planned.env_files.changed:
-        secret_values.require_key(control)
-
-
-def check_links(control: Control, changes: Changes) -> None:
-    """Check the rights in other networks: to send to their sockets, and to take their results."""
-    for change in changes.of("plug"):
-        if isinstance(change.after, PlugSpec) and change.after != change.before:
-            ends = (Right.SEND, change.after.target), (Right.DEVELOP, change.after.source)
-            for right, end in ends:
-                if has_network(end):
-                    control.may_write(right, network_in(end))
 
 
 def export(control: Control, network: str) -> str:

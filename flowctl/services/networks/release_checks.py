@@ -1,30 +1,59 @@
-"""The one list of checks for `plan` and `apply`.
+"""The one list of checks for every change of a network: `CHECKS`.
 
-Each check adds warnings or refusals to a plan, and raises nothing. `apply` then raises the first
-refusal, and `plan` prints them all beside the changes.
+The class of an entry says when it runs:
+
+- `Precondition`: before recipes are planned. It raises.
+- `Warns`: for each plan, whether of a recipe, an edit or a restored version.
+- `OfNetworks`: for plans whose user has seen the whole network, in a recipe or in an editor.
+- `OfRelease`: for the plans of `apply`, with its options.
+- `Refuses`: before each transaction, also that of an undo. It raises; `review` collects the
+  refusals, so that `plan` prints them all beside the changes.
+- `Notes`: after a plan was applied.
+
+Entries of one class run in the order of the list.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import partial
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from flowctl.errors import Denied, FlowError
+from flowctl.errors import Conflict, Denied, FlowError, InvalidInput, NotFound, Refused
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import PlugSpec
 from flowctl.model.networks.naming import links_networks
+from flowctl.recipe.changes.diff import differences
 from flowctl.services.control import Control
+from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.recipe_reading import Recipe
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.sources.planned_code import Origin
+lazy from flowctl.recipe.load.unsafe_settings import setting_warnings
+lazy from flowctl.services import change_log
+lazy from flowctl.services.access import former_rights, secret_values
+lazy from flowctl.services.cluster import connections
 lazy from flowctl.services.networks import (
-    applying,
+    affected,
+    affected_schedules,
+    applied_notes,
     canaries,
     canary_choice,
     capacity_notices,
+    changed_events,
+    changed_types,
+    edited_files,
+    embedded_recipes,
+    environment_plans,
     older_commits,
-    recipes,
+    pinned_containers,
+    plan_rights,
+    recipe_reading,
+    refused_processors,
+    renamed_queues,
+    webhook_addresses,
     withdrawn_code,
 )
+lazy from flowctl.services.queues import foreign_queues
 
 
 class Request(Struct, frozen=True, kw_only=True):
@@ -38,23 +67,237 @@ class Request(Struct, frozen=True, kw_only=True):
     """Whether another commit has come between an earlier plan and its transaction."""
 
 
+class Precondition(Struct, frozen=True):
+    """Raises if recipes cannot be planned together."""
+
+    run: Callable[[Control, Sequence[Recipe]], None]
+
+
+class Warns(Struct, frozen=True):
+    """Returns what is valid in a plan, but may not be what the user expects."""
+
+    run: Callable[[Control, Plan], Iterable[str]]
+    when: Callable[[Plan], object] = lambda _plan: True
+
+
+class OfNetworks(Struct, frozen=True):
+    """Returns plans that are applied together, with findings also about their unchanged parts."""
+
+    run: Callable[[Control, Sequence[Plan]], Sequence[Plan]]
+
+
+class OfRelease(Struct, frozen=True):
+    """Returns plans that are applied together, with canaries, warnings or refusals."""
+
+    run: Callable[[Control, Sequence[Plan], Request], Sequence[Plan]]
+
+
+class Refuses(Struct, frozen=True):
+    """Raises if a plan may not or cannot be applied."""
+
+    run: Callable[[Control, Plan], None]
+
+
+class Notes(Struct, frozen=True):
+    """Returns what the user may have to act on after a plan was applied."""
+
+    run: Callable[[Control, Plan], Iterable[str]]
+
+
+def _is_new_network(plan: Plan) -> bool:
+    return plan.changes.new and plan.origin is not Origin.VERSION
+
+
+def _uses_networks(recipes: Sequence[Recipe]) -> bool:
+    return any(processor.network for recipe in recipes for processor in recipe.spec.processors)
+
+
+# Each entry is a lambda, so that a command imports only the modules of the checks that it makes.
+CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, ...] = (
+    Precondition(lambda control, recipes: environment_plans.check_needed(control, recipes)),
+    Precondition(
+        lambda control, recipes: (
+            embedded_recipes.check(control, recipes) if _uses_networks(recipes) else None
+        )
+    ),
+    # What becomes of waiting work.
+    Warns(lambda control, plan: affected.rule_warnings(control, plan.changes)),
+    Warns(lambda control, plan: affected.step_warnings(control, plan.changes, plan.recipe.spec)),
+    Warns(
+        lambda control, plan: affected.socket_pause_notes(control, plan.changes, plan.recipe.spec)
+    ),
+    Warns(lambda control, plan: refused_processors.warnings(control, plan.recipe.spec)),
+    Warns(lambda _control, plan: renamed_queues.move_notes(plan.changes)),
+    Warns(lambda _control, plan: renamed_queues.renaming_notes(plan.changes, plan.recipe.spec)),
+    # What a new network finds under its name.
+    Warns(
+        lambda control, plan: former_rights.warnings(control, plan.changes.network),
+        when=_is_new_network,
+    ),
+    Warns(
+        lambda control, plan: affected_schedules.deletion_warnings(control, plan.changes.network),
+        when=_is_new_network,
+    ),
+    Warns(
+        lambda control, plan: renamed_queues.former_name_warnings(control, plan.changes.network),
+        when=_is_new_network,
+    ),
+    # Whether stored values fit the new code.
+    Warns(
+        lambda control, plan: changed_events.warnings(control, plan.changes),
+        when=lambda plan: plan.changes.of("socket"),
+    ),
+    Warns(
+        lambda control, plan: changed_types.warnings(
+            control, plan.changes, plan.recipe.spec, plan.recipe.parameters
+        ),
+        when=lambda plan: plan.recipe.parameters,
+    ),
+    # Probable mistakes in the settings.
+    Warns(
+        lambda _control, plan: _new_setting_warnings(plan),
+        when=lambda plan: plan.origin is not Origin.RECIPE,
+    ),
+    OfNetworks(lambda control, plans: [edited_files.review(control, plan) for plan in plans]),
+    OfNetworks(
+        lambda _control, plans: [
+            plan.with_warnings(recipe_reading.warnings(plan.recipe.spec)) for plan in plans
+        ]
+    ),
+    OfNetworks(lambda control, plans: _with_connection_warnings(control, plans)),
+    # Commits, canaries and capacity.
+    OfRelease(
+        lambda control, plans, request: [
+            older_commits.review(
+                control, plan, allow_older=request.allow_older, was_overtaken=request.was_overtaken
+            )
+            for plan in plans
+        ]
+    ),
+    OfRelease(
+        lambda control, plans, request: canary_choice.with_canaries(
+            control, plans, request.canary, request.within
+        )
+    ),
+    OfRelease(
+        lambda control, plans, request: [
+            withdrawn_code.review(control, plan, is_requested=request.canary is not None)
+            for plan in plans
+        ]
+    ),
+    OfRelease(lambda _control, plans, _request: [_without_users(plan, plans) for plan in plans]),
+    OfRelease(lambda control, plans, _request: capacity_notices.review(control, plans)),
+    # What the transaction does not check itself.
+    Refuses(lambda control, plan: plan_rights.check_network(control, plan)),
+    Refuses(lambda control, plan: environment_plans.check(control, plan.recipe, plan.changes)),
+    Refuses(lambda control, plan: plan_rights.check_links(control, plan.changes)),
+    Refuses(lambda control, plan: pinned_containers.check_engines(control, plan.recipe.spec)),
+    Refuses(lambda control, plan: foreign_queues.check(control, plan.changes)),
+    # What is left to do.
+    Notes(lambda _control, plan: applied_notes.of_waiting_messages(plan)),
+    Notes(lambda control, plan: environment_plans.notes(control, plan.recipe, plan.changes)),
+    Notes(lambda control, plan: applied_notes.of_secrets(control, plan)),
+    Notes(lambda control, plan: canaries.notes(control, plan)),
+    Notes(lambda control, plan: webhook_addresses.notes(control, plan.recipe.spec, plan.changes)),
+    Notes(lambda _control, plan: applied_notes.of_edited_files(plan)),
+)
+
+
+def _checks[T](kind: type[T]) -> list[T]:
+    return [check for check in CHECKS if isinstance(check, kind)]
+
+
+def check_recipes(control: Control, recipes: Sequence[Recipe]) -> None:
+    """Raise if recipes cannot be planned together."""
+    for check in _checks(Precondition):
+        check.run(control, recipes)
+
+
+def with_warnings(control: Control, planned: Plan) -> Plan:
+    """Return a plan with the warnings about the effects of its changes."""
+    checks = [check for check in _checks(Warns) if check.when(planned)]
+    return planned.with_warnings(text for check in checks for text in check.run(control, planned))
+
+
+def review_networks(control: Control, plans: Sequence[Plan]) -> list[Plan]:
+    """Return plans that are applied together, with the probable mistakes in their networks."""
+    for check in _checks(OfNetworks):
+        plans = check.run(control, plans)
+    return list(plans)
+
+
 def review(control: Control, plans: Sequence[Plan], request: Request) -> list[Plan]:
     """Return plans that are applied together, with their canaries, warnings and refusals.
 
     Raises:
         InvalidInput: the share or the time of the canary is invalid.
     """
-    of_order = {"allow_older": request.allow_older, "was_overtaken": request.was_overtaken}
-    plans = [older_commits.review(control, planned, **of_order) for planned in plans]
-    plans = canary_choice.with_canaries(control, plans, request.canary, request.within)
-
-    is_requested = request.canary is not None
-    plans = [withdrawn_code.review(control, one, is_requested=is_requested) for one in plans]
-    plans = [_without_users(planned, plans) for planned in plans]
-    plans = capacity_notices.review(control, plans)
+    for check in _checks(OfRelease):
+        plans = check.run(control, plans, request)
 
     changing = {planned.changes.network for planned in plans if _changes_links_now(planned)}
-    return [recipes.with_checks(control, planned, changing) for planned in plans]
+    return [_with_refusals(control, planned, changing) for planned in plans]
+
+
+def enforce(control: Control, planned: Plan) -> None:
+    """Refuse a plan that may not or cannot be applied."""
+    planned.refuse()
+    if not planned.is_checked:
+        for check in _checks(Refuses):
+            check.run(control, planned)
+
+
+def notes(control: Control, planned: Plan) -> tuple[str, ...]:
+    """Return what the user may have to act on after a plan was applied."""
+    return tuple(text for check in _checks(Notes) for text in check.run(control, planned))
+
+
+def _with_refusals(control: Control, planned: Plan, together: Collection[str]) -> Plan:
+    """Return a plan with the refusals of `enforce`, and those that its transaction would have.
+
+    `together` are the networks that change with it.
+    """
+    if not planned.has_effect:
+        return planned
+
+    steps = [partial(check.run, control, planned) for check in _checks(Refuses)]
+    for step in (*steps, *_steps_of_transaction(control, planned, together)):
+        try:
+            step()
+        except (Conflict, Denied, InvalidInput, NotFound, Refused) as refusal:
+            planned = planned.with_refusal(refusal)
+    return replace(planned, is_checked=True)
+
+
+def _steps_of_transaction(
+    control: Control, planned: Plan, together: Collection[str]
+) -> Iterator[Callable[[], None]]:
+    """Yield the checks that the transaction of a plan will make, in a form that writes nothing."""
+    changes = planned.changes
+    others = {*together} - {changes.network}
+    yield partial(control.store.flows.check, changes, planned.recipe.spec, others)
+
+    changed = (*differences(changes), *(planned.replaces.tried if planned.replaces else ()))
+    entry = change_log.entry_of(control, "apply", "", changes.network, changed)
+    yield partial(control.store.journal.check_locks, entry)
+
+    if planned.env_files and planned.env_files.changed:
+        yield partial(secret_values.require_key, control)
+
+
+def _new_setting_warnings(planned: Plan) -> list[str]:
+    """Return the warnings about unsafe settings that an edit causes."""
+    known = setting_warnings(planned.stable) if planned.stable else []
+    return [text for text in setting_warnings(planned.recipe.spec) if text not in known]
+
+
+def _with_connection_warnings(control: Control, plans: Sequence[Plan]) -> list[Plan]:
+    """Give the last plan the warning about the connections that all of them need together."""
+    if not plans:
+        return []
+
+    warnings = connections.warnings(control, [planned.recipe.spec for planned in plans])
+    return [*plans[:-1], plans[-1].with_warnings(warnings)]
 
 
 def _without_users(planned: Plan, together: Sequence[Plan]) -> Plan:
@@ -98,24 +341,3 @@ def as_warnings(control: Control, plans: Sequence[Plan]) -> list[Plan]:
         return replace(planned, refusals=())
 
     return [*map(reported, plans)]
-
-
-def replanner(
-    control: Control,
-    parsed: Sequence[Recipe],
-    plans: Sequence[Plan],
-    request: Request,
-) -> Callable[[Plan], Plan]:
-    """Return the function that makes one of the plans of these recipes again, for `carry_out`."""
-    by_network = {plan.changes.network: recipe for plan, recipe in zip(plans, parsed, strict=True)}
-
-    def plan_again(outdated: Plan) -> Plan:
-        network = outdated.changes.network
-        live = next((one.commit for one in control.store.journal.checkouts(network, 1)), "")
-        second = replace(request, was_overtaken=live != outdated.live_commit)
-
-        (planned,) = review(control, applying.plan(control, [by_network[network]]), second)
-        planned.refuse()
-        return planned
-
-    return plan_again

@@ -12,7 +12,8 @@ from flowctl.errors import Conflict, Denied
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import RELEASING, SAME_FILES
 from flowctl.services.control import Control
-from flowctl.services.networks.recipes import Plan, check_live_commit, check_revision
+from flowctl.services.networks.plans import Plan
+from flowctl.services.networks.recipes import check_live_commit, check_revision
 lazy from flowctl.services import change_log
 
 

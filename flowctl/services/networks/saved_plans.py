@@ -14,8 +14,8 @@ from flowctl.model.networks.flow import (
     NetworkSpec,
 )
 from flowctl.services.control import Control
+from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.recipe_reading import Recipe
-from flowctl.services.networks.recipes import Plan
 from flowctl.services.sources.planned_code import Origin
 lazy from flowctl.base.text import texts
 lazy from flowctl.recipe.load.validate import validate

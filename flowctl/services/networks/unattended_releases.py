@@ -32,6 +32,6 @@ def release(
             plans,
             wait=wait,
             timeout=timeout,
-            plan_again=release_checks.replanner(control, committed, plans, request),
+            plan_again=applying.replanner(control, committed, plans, request),
             on_applied=on_applied,
         )

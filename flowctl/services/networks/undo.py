@@ -40,12 +40,16 @@ from flowctl.recipe.editing.draft_edits import with_new_names
 from flowctl.recipe.load.new_names import in_turn
 from flowctl.services.control import Control
 from flowctl.services.networks.networks import refuse_while_waiting
+from flowctl.services.networks.plans import Plan
+from flowctl.services.networks.recipe_reading import Recipe
+from flowctl.services.sources.planned_code import Origin
 lazy from flowctl.recipe.load.validate import validate
 lazy from flowctl.services import change_log
 lazy from flowctl.services.cluster import socket_pauses
 lazy from flowctl.services.networks import (
     affected,
-    recipes,
+    environment_plans,
+    release_checks,
     renamed_queues,
     renaming,
     rollout_ends,
@@ -429,7 +433,7 @@ def _reverse_network_change(control: Control, entry: Entry, *, is_redo: bool, fo
     # The revision first: if the network changes in between, it is read again.
     revision = control.store.revision()
     planned = _plan(control, entry, is_redo=is_redo)
-    recipes.check_links(control, planned.changes)
+    release_checks.enforce(control, _as_plan(control, planned))
     _refuse_invalid(control, entry, planned, verb=verb, force=force)
 
     def work() -> tuple[None, Entry]:
@@ -448,6 +452,20 @@ def _reverse_network_change(control: Control, entry: Entry, *, is_redo: bool, fo
 
     control.store.journal.keep(work)
     renamed_queues.follow_changes(control, planned.changes)
+
+
+def _as_plan(control: Control, planned: _UndoPlan) -> Plan:
+    """Return an undo or a redo in the form that the checks take."""
+    environment = environment_plans.of_name(control, planned.spec.name)
+    return Plan(
+        recipe=Recipe(spec=planned.spec, source="", environment=environment),
+        revision=None,
+        changes=planned.changes,
+        waiting={},
+        origin=Origin.VERSION,
+        is_reversal=True,
+        stable=planned.present.spec if planned.present else None,
+    )
 
 
 def _later_canary(control: Control, entry: Entry) -> Rollout | None:

@@ -1,4 +1,4 @@
-"""Versions of networks: list, compare and restore them.
+"""Versions of networks: list and compare them; `restoring.py` restores one.
 
 Each change of a recipe makes a version. It is an entry of the change log, which contains the former
 state of what was changed. The recipe of a version is the present one, with the former state of
@@ -17,18 +17,15 @@ from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.addresses import address_of, socket_prefix
 from flowctl.model.cluster.journal import RECIPE_KINDS, Difference, Entry
 from flowctl.model.cluster.rollouts import Rollout
-from flowctl.model.networks.commit import Checkout
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.snapshots import CodeChange
 from flowctl.recipe.changes.diff import Changes, diff, differences, revert
 from flowctl.recipe.changes.rebase import rebase
 from flowctl.services.control import Control
+from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.recipe_reading import Recipe
-from flowctl.services.networks.recipes import Plan
 from flowctl.services.object_names import scope, split, the_network
-from flowctl.services.sources.planned_code import Origin
 lazy from flowctl.recipe.load.dump import dump
-lazy from flowctl.services.networks import applying, network_edits, stable_versions
 lazy from flowctl.services.sources import code_changes
 
 _ROWS = 500
@@ -135,7 +132,7 @@ def find(control: Control, text: str) -> Version:
     Raises:
         NotFound: there is no such version, or it has expired.
     """
-    version_address = _versioned_address(control, text)
+    version_address = versioned_address(control, text)
     if not version_address.number:
         raise NotFound(
             "version", str(version_address), remedy=f"flowctl versions {version_address.network}"
@@ -253,8 +250,8 @@ def export(control: Control, text: str) -> str:
     Raises:
         NotFound: there is no such version, or it has expired.
     """
-    version_address = _versioned_address(control, text)
-    return dump(_require_existing(spec(control, version_address), version_address))
+    version_address = versioned_address(control, text)
+    return dump(require_existing(spec(control, version_address), version_address))
 
 
 def compare(control: Control, old: str, new: str = "") -> Plan:
@@ -264,8 +261,8 @@ def compare(control: Control, old: str, new: str = "") -> Plan:
         NotFound: there is no such version, or it has expired.
         InvalidInput: the versions are of different objects.
     """
-    first = _versioned_address(control, old)
-    second = _versioned_address(control, new) if new else first._replace(number=None)
+    first = versioned_address(control, old)
+    second = versioned_address(control, new) if new else first._replace(number=None)
     if first[:2] != second[:2]:
         raise InvalidInput(
             f"{old} and {new} are versions of different objects",
@@ -284,58 +281,8 @@ def compare(control: Control, old: str, new: str = "") -> Plan:
     return Plan(recipe=recipe, revision=None, changes=changes, waiting={}, code=code)
 
 
-def plan(control: Control, text: str) -> Plan:
-    """Plan to make a version of a network, or of one processor, the present one.
-
-    Raises:
-        NotFound: there is no such version, or it has expired.
-        RecipeError: the network would be invalid.
-    """
-    version_address = _versioned_address(control, text)
-    target = _require_existing(spec(control, version_address), version_address)
-    change: network_edits.Edit = lambda _present: target  # noqa: E731
-    if version_address.processor:
-        change = network_edits.with_processor_restored(target.processors[0])
-    planned = network_edits.edit(
-        control,
-        version_address.network,
-        change,
-        may_create=not version_address.processor,
-        origin=Origin.VERSION,
-    )
-    recipe = structs.replace(planned.recipe, checkout=_restored_checkout(control, version_address))
-    planned = structs.replace(planned, recipe=recipe)
-
-    if rollout := stable_versions.rollout_of(control, target.name, version_address.number or 0):
-        text = f"{version_address} has the code of canary {rollout.name}, which was not promoted"
-        return planned.with_warning(text)
-    return planned
-
-
-def _restored_checkout(control: Control, version_address: VersionAddress) -> Checkout | None:
-    """Return the commit of a version; with one processor of it, the live commit, as modified."""
-    if version_address.processor:
-        live = control.store.journal.live_checkout(version_address.network)
-        return live and structs.replace(live, is_dirty=True)
-    changed = control.store.journal.since_version(
-        version_address.network, version_address.number or 0
-    )[1]
-    return changed[-1].checkout if version_address.number else None
-
-
-def restore(control: Control, text: str) -> Plan:
-    """Make a version of a network or processor the present one, and return what changed."""
-    planned = plan(control, text)
-    applying.carry_out(with_restore_comment(control, text), [planned], "restore")
-    return planned
-
-
-def with_restore_comment(control: Control, text: str, comment: str = "") -> Control:
-    """Return the control for a restore; without a comment, it names the restored version."""
-    return control.with_comment(comment or f"restored {_versioned_address(control, text)}")
-
-
-def _versioned_address(control: Control, text: str) -> VersionAddress:
+def versioned_address(control: Control, text: str) -> VersionAddress:
+    """Read an address that must have a number; raises `NotFound` if it has none."""
     version_address = address(control, text)
     if version_address.number is None:
         remedy = f"write {text}@NUMBER; flowctl versions {text} lists them"
@@ -343,7 +290,7 @@ def _versioned_address(control: Control, text: str) -> VersionAddress:
     return version_address
 
 
-def _require_existing(network: NetworkSpec | None, version_address: VersionAddress) -> NetworkSpec:
+def require_existing(network: NetworkSpec | None, version_address: VersionAddress) -> NetworkSpec:
     """Return the network, or one with only the processor of the address."""
     if network is None:
         raise Refused(

@@ -14,7 +14,7 @@ from flowctl.model.cluster.rollouts import Rollout
 from flowctl.planning.rollout_reports import BY_HAND, sentence
 from flowctl.services.control import Control
 from flowctl.services.networks.known_files import Match
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 lazy from flowctl.recipe.changes import canary_changes
 lazy from flowctl.services.networks import known_files
 

@@ -14,7 +14,7 @@ from flowctl.errors import FlowError, RecipeError
 from flowctl.output.render.basics.lines import line
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.suspend import lend
 from flowctl.tui.core import confirmation

@@ -19,7 +19,7 @@ from flowctl.output.render.calls.cancellations import cancelled_call
 from flowctl.recipe.changes.change_text import summary
 from flowctl.services.control import Control
 from flowctl.services.editing.copies import Copied
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.actions import Action, Binder, Effect, Group, change, command
@@ -30,7 +30,7 @@ from flowctl.tui.core.targets import Target
 lazy from flowctl.services import deletions, operations
 lazy from flowctl.services.calls import handled_failures
 lazy from flowctl.services.cluster import drains, fleet, health, socket_pauses
-lazy from flowctl.services.networks import versions
+lazy from flowctl.services.networks import restoring
 lazy from flowctl.services.queues import queues
 
 Report = Callable[[Control, Target, Any], str]
@@ -370,7 +370,7 @@ CHANGES = (
         "",
         "restore this version as a new one",
         _restored_message,
-        preview=lambda control, target: plan_lines(versions.plan(control, target.address)),
+        preview=lambda control, target: plan_lines(restoring.plan(control, target.address)),
     ),
     replace(
         _change("call.cancel", "K", "stop: cancel the call", _cancelled_message),

@@ -6,7 +6,7 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.networks.changes import plan_text, with_tone
 from flowctl.output.render.networks.rollouts import rollout_lines
 from flowctl.recipe.changes.diff import Changes
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 
 
 def plan_lines(plan: Plan) -> list[Line]:

@@ -31,7 +31,7 @@ FILES = {
     "plain.py": "def double(x): return 2 * x",
     "mail.py": "from celery import Celery\napp = Celery('mail')\n@app.task\ndef send(): pass",
 }
-OF_ALL = {"_notes_on_changes", "PlannedCode._check_packages"}
+OF_ALL = {"with_warnings", "PlannedCode._check_packages"}
 OF_UPLOADS = {
     "foreign_packages",
     "_checkout_warnings",

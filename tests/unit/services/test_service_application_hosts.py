@@ -16,7 +16,7 @@ from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, canaries, python_flows, renaming
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 from flowctl.services.sources import application_hosts, applications
 from flowctl.services.sources.probes import Description, Report
 from flowctl.services.sources.trial_imports import Trial

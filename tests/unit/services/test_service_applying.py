@@ -24,10 +24,11 @@ from flowctl.services.networks import (
     network_requests,
     recipe_reading,
     recipes,
+    restoring,
     saved_plans,
     versions,
 )
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 from tests.support import stores
 from tests.support.repositories import Repository
 
@@ -86,7 +87,7 @@ def test_a_version_fixes_the_commit(
     )
     assert spec(me).source.commit == second
     assert f"commit: {repository.first}" in versions.export(me, "n@1")
-    versions.restore(me, "n@1")
+    restoring.restore(me, "n@1")
     assert spec(me).source.commit == repository.first
 
 
@@ -122,7 +123,7 @@ def test_a_restart_makes_a_version_with_the_latest_commit(
     restart(me, name)
     assert f"commit: {second}" in versions.export(me, "n@2")
     assert me.store.flows.processor("p", "n").restarts == 1
-    versions.restore(me, "n@1")
+    restoring.restore(me, "n@1")
     assert spec(me).source.commit == repository.first
 
 
@@ -206,7 +207,7 @@ def test_autoscaled_concurrency_stays_within_the_bounds(me: Control, load: int) 
     me.store.flows.rewrite("n", "p", replace(spec(me), concurrency=load), receipt=None)
     assert plan(me, values).changes.is_empty
     apply(me, values | {"timeout": 5})
-    versions.restore(me, "n@1")
+    restoring.restore(me, "n@1")
     assert spec(me).concurrency == load
     apply(me, values | {"scale": {"min": 1, "max": 2}})
     assert spec(me).concurrency == (2 if load else 1)
@@ -225,7 +226,7 @@ def test_a_schedule_stays_paused_unless_the_recipe_mentions_it(me: Control) -> N
     schedules.pause(me, "p.f")
     assert is_paused_after()
     assert is_paused_after(every="2h")
-    versions.restore(me, "n@2")
+    restoring.restore(me, "n@2")
     assert is_paused_after()
     assert not is_paused_after(paused=False)
 

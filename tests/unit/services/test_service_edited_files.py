@@ -20,6 +20,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.logs import remote_logs
 from flowctl.services.logs.logs import Filter
 from flowctl.services.networks import applying, edited_files, recipe_reading, recipes
+from flowctl.services.networks.plans import Plan
 from tests.support import stores
 from tests.support.cluster import until
 
@@ -88,7 +89,7 @@ def spec(control: Control, tmp_path: Path) -> NetworkSpec:
     return found
 
 
-def plan(control: Control, spec: NetworkSpec) -> recipes.Plan:
+def plan(control: Control, spec: NetworkSpec) -> Plan:
     recipe = recipe_reading.Recipe(spec=control.store.flows.spec(spec.name), source="")
     return applying.plan(control, [recipe])[0]
 

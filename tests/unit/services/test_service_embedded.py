@@ -29,9 +29,9 @@ from flowctl.services.networks import (
     networks,
     recipe_reading,
     recipes,
+    restoring,
     sockets,
     undo,
-    versions,
 )
 from tests.support.stores import finished_commit, outgoing
 
@@ -128,7 +128,7 @@ def test_undo_and_restore_bring_back_the_copies(control: Control) -> None:
     undo.undo(control)
     assert (names(), recipes.export(control, "shop")) == (every, recipe)
     apply(control, f"network: shop\nprocessors:\n  mail: {CODE % 'order: f'}\n")
-    assert versions.restore(control, "shop@2").changes.summary()["add"]
+    assert restoring.restore(control, "shop@2").changes.summary()["add"]
     assert (names(), recipes.export(control, "shop")) == (every, recipe)
 
 

@@ -10,7 +10,7 @@ from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.editing import copies, editing, library
-from flowctl.services.networks import recipe_reading, recipes, renaming, undo, versions
+from flowctl.services.networks import recipe_reading, recipes, renaming, restoring, undo, versions
 
 RECIPE = """\
 # Sells tea.
@@ -107,7 +107,7 @@ def test_versions_contain_notes_and_keep_comments(me: Control) -> None:
     assert recipes.export(me, "shop") == other
     first = RECIPE.replace("# Sells tea.\n", "")  # versions have the present comments
     assert versions.export(me, "shop@1") == first
-    versions.restore(me, "shop@1")
+    restoring.restore(me, "shop@1")
     assert recipes.export(me, "shop") == first
     undo.undo(me, change_log.history(me, "shop")[0].id)
     assert recipes.export(me, "shop") == other

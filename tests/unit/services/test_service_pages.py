@@ -19,6 +19,7 @@ from flowctl.services.networks import (
     renaming,
     undo,
 )
+from flowctl.services.networks.plans import Plan
 
 SHOP = """
 network: shop
@@ -39,7 +40,7 @@ pages:
 CALLS = Pin(chart="calls")
 
 
-def apply(control: Control, text: str) -> recipes.Plan:
+def apply(control: Control, text: str) -> Plan:
     (planned,) = applying.plan(control, [recipe_reading.parse_recipe(text, "shop.yaml", Path("/"))])
     recipes.apply(control, planned)
     return planned

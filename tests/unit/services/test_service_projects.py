@@ -31,11 +31,11 @@ from flowctl.services.networks import (
     recipe_reading,
     recipes,
     renaming,
+    restoring,
     saved_plans,
     undo,
-    versions,
 )
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 from flowctl.services.records import retention
 from flowctl.services.sources import env_files
 from tests.support.projects import write
@@ -112,7 +112,7 @@ def test_versions_exports_and_copies_keep_their_code(me: Control, project: Path)
     shutil.rmtree(project)
     undo.undo(me)
     assert code(me) == "def f(): return 1\n"
-    versions.restore(me, "n@2")
+    restoring.restore(me, "n@2")
     assert code(me) == "def f(): return 2\n"
     copies.copy_network(me, "n", "copy")
     applying.carry_out(

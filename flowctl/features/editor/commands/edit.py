@@ -18,7 +18,7 @@ from flowctl.output.render.basics.kinds import address
 from flowctl.output.render.networks.changes import plan_document, plan_text
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import edit_text
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 lazy from flowctl.services.editing import editing
 lazy from flowctl.services.networks import recipes
 

@@ -31,7 +31,7 @@ from flowctl.recipe.syntax.scalars import NAME
 from flowctl.services.control import Control
 from flowctl.services.networks import network_edits
 from flowctl.services.networks.network_edits import Edit
-from flowctl.services.networks.recipes import Plan
+from flowctl.services.networks.plans import Plan
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.background_reads import Link
 from flowctl.tui.core.confirmation import sentence

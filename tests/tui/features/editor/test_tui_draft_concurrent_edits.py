@@ -11,6 +11,7 @@ from flowctl.recipe.editing import draft as drafted
 from flowctl.services.cluster import processors
 from flowctl.services.editing.draft_store import DraftStore, folder_of
 from flowctl.services.networks import recipes, renaming
+from flowctl.services.networks.plans import Plan
 from flowctl.tui.app import CockpitOptions
 from tests.support.editors import confirm_draft
 from tests.support.screen import TIMEOUT, Home, Screen, shop
@@ -89,7 +90,7 @@ def test_draft_discarded_during_planning_is_not_applied(
 ) -> None:
     planning, go_on, count = threading.Event(), threading.Event(), recipes.with_affected
 
-    def slow(*args: Any) -> recipes.Plan:
+    def slow(*args: Any) -> Plan:
         planning.set()
         assert go_on.wait(TIMEOUT)
         return count(*args)

@@ -1,0 +1,24 @@
+"""The rights that applying a plan needs."""
+
+from flowctl.model.addresses import has_network, network_in
+from flowctl.model.cluster.access import Right
+from flowctl.model.networks.flow import PlugSpec
+from flowctl.recipe.changes.diff import Changes
+from flowctl.services.control import Control
+from flowctl.services.networks.plans import Plan
+
+
+def check_network(control: Control, planned: Plan) -> None:
+    """Check the right to change the network itself."""
+    if not planned.is_reversal:
+        control.may_write(Right.DEVELOP, planned.changes.network)
+
+
+def check_links(control: Control, changes: Changes) -> None:
+    """Check the rights in other networks: to send to their sockets, and to take their results."""
+    for change in changes.of("plug"):
+        if isinstance(change.after, PlugSpec) and change.after != change.before:
+            ends = (Right.SEND, change.after.target), (Right.DEVELOP, change.after.source)
+            for right, end in ends:
+                if has_network(end):
+                    control.may_write(right, network_in(end))
