@@ -132,6 +132,26 @@ def _further_fields(request: sending.Request, nonce: str = "") -> tuple[Any, ...
     return (*fields, True) if request.restart_failed else fields
 
 
+def _nonce(
+    call: dict[str, Any], parent_id: str, request: sending.Request, fields: tuple[Any, ...]
+) -> str:
+    """Return what replaces the position in the ID of a send that leaves at once.
+
+    The send at that position of the next attempt is another one. But an equal event of the next
+    attempt reports the same fact, and a second wait must not receive it.
+    """
+    from flowctl.portable.tasks.derived_ids import derived_id, random_digits  # imports take time
+    from flowctl.portable.tasks.events import Event
+
+    if not (parent_id and isinstance(request.task, Event)):
+        return random_digits()
+
+    event = derived_id(parent_id, fields[0], fields[_ARGUMENTS])
+    counts = call.setdefault("event_counts", {})
+    counts[event] = counts.get(event, 0) + 1
+    return derived_id(event, str(counts[event]))
+
+
 def _is_power_of_two(number: int) -> bool:
     return number & (number - 1) == 0
 
@@ -266,14 +286,11 @@ class Sends(sending.Dispatcher):
         self, call: dict[str, Any], parent_id: str, requests: Sequence[sending.Request]
     ) -> list[SentCall]:
         """Send without waiting for an outcome; raises as `send_at_once` does."""
-        from flowctl.portable.tasks.derived_ids import random_digits
-
         sends = []
         handles = []
         for request in requests:
             fields, _size = self._fields(call, request)
-            # Not its position: the send at that position of the next attempt is another one.
-            nonce = random_digits()
+            nonce = _nonce(call, parent_id, request, fields)
             sends.append((*fields, *_further_fields(request, nonce)))
             handles.append(self._handle(parent_id, nonce, fields))
         send_at_once(call, parent_id, sends)

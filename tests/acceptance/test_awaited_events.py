@@ -49,33 +49,16 @@ def test_events_from_the_shell_and_over_http(cluster: Cluster) -> None:
     try:
         sockets = "/v1/networks/billing/sockets"
         payment = {"invoice": "INV-1", "amount": "1"}
-        assert [api("POST", f"{sockets}/paid", token, json=payment).json() for _ in "ab"] == [
-            run,
-            run,
-        ]
+        assert api("POST", f"{sockets}/paid", token, json=payment).json() == run
         assert (
             api("POST", f"{sockets}/wait_for_paid", token, json={"name": "INV-2"}).status_code
             == 403
         )
         assert api("POST", f"/v1/approvals/{run}/approve", token, json={}).status_code == 403
         address = re.search(r"/\w+/[0-9a-f]{32}", cluster.flowctl("show", "socket", "paid"))[0]
-        repeat = api("POST", address, json={"invoice": "INV-2", "amount": "2", "attempt": 2})
-        assert repeat.headers["Flowctl-Call"] == early
+        second = api("POST", address, json={"invoice": "INV-2", "amount": "2", "attempt": 2})
+        assert second.headers["Flowctl-Call"] != early
     finally:
         api.stop()
-    assert json.loads(cluster.flowctl("call", "dun", '"INV-2"')) == "paid 2"
+    assert [json.loads(cluster.flowctl("call", "dun", '"INV-2"')) for _ in "ab"] == ["paid 2"] * 2
     until(lambda: not waits(cluster), "nothing waits")
-
-
-def test_a_repeat_of_a_queued_event_warns_if_a_second_step_waits(cluster: Cluster) -> None:
-    def warns(invoice: str) -> bool:
-        done = cluster.invoke("send", "paid", json.dumps({"invoice": invoice, "amount": "1"}))
-        assert done.returncode == 0, done.stderr
-        return "equals the earlier event" in done.stderr
-
-    for invoice in ("once", "twice", "twice"):
-        cluster.flowctl("send", "dun", json.dumps(invoice))
-    until(lambda: waits(cluster) == {"event": 3}, "all wait")
-    cluster.flowctl("stop", "events", "--wait")
-    assert [warns("once"), warns("once")] == [False, False]
-    assert [warns("twice"), warns("twice")] == [False, True]

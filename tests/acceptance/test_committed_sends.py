@@ -19,6 +19,7 @@ DATABASES = {
 """
 TASKS = """
 import asyncio, os, signal, time
+from dataclasses import dataclass
 from functools import partial
 from asgiref.sync import async_to_sync, sync_to_async
 from django.db import transaction
@@ -87,6 +88,19 @@ def batch(contexts: list[Context], names: list[str]) -> None:
         transaction.on_commit(partial(index.options(parent=contexts[1]).send, "committed"))
         raise ConnectionError
 
+@dataclass
+class Like:
+    post: int
+
+liked = app.event("liked", Like, by="post")
+
+@app.task(**OPTIONS)
+def like_twice(context: Context, post: int) -> None:
+    for _ in range(2):
+        transaction.on_commit(partial(liked.send, Like(post)))
+    if context.attempt == 1:
+        raise ConnectionError
+
 @app.task(processor="alone")
 def kill_worker(path: str) -> None:
     if not os.path.exists(path):
@@ -142,7 +156,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def cluster(request: pytest.FixtureRequest, project: Path) -> Cluster:
-    made = start_cluster(request, slots=14)
+    made = start_cluster(request, slots=15)
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(project)
         made.flowctl("apply", "blog:app", "--wait")
@@ -193,6 +207,15 @@ def test_committed_sends_of_a_cancelled_call_have_left(cluster: Cluster) -> None
     assert ended(cluster, call_id)[1] == sorted(COMMITTED)
     shown = cluster.flowctl("show", "call", call_id)
     assert "attempt 1: 3 sends dropped, because the call was cancelled" in shown
+
+
+def test_a_retry_does_not_double_committed_events(cluster: Cluster) -> None:
+    call_id = cluster.flowctl("-q", "send", "blog/tasks.like_twice", "7").strip()
+    cluster.flowctl("result", call_id, "--wait")
+
+    with cluster.control() as control:
+        sockets = [call.socket for call in control.store.traffic.calls.run(call_id)]
+    assert sockets.count("events.liked") == 2
 
 
 def test_committed_sends_survive_a_killed_worker(cluster: Cluster, tmp_path: Path) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from decimal import Decimal
 
-from flowctl import App, Composition
+from flowctl import App, Composition, Context
 
 app = App("billing")
 
@@ -66,3 +66,12 @@ def book(payment: Payment, fails: bool) -> str:
     if fails:
         raise ValueError("the ledger is closed")
     return sent.id
+
+
+@app.task(retry={"max": 1, "backoff": "10ms"}, context=True)
+def book_instalments(context: Context, payment: Payment) -> None:
+    """Send two equal events in each of two attempts."""
+    paid.send(payment)
+    paid.send(payment)
+    if context.attempt == 1:
+        raise ConnectionError("the ledger is down")

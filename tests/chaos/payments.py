@@ -115,7 +115,7 @@ class Invoices(Producer):
                 value = calls.json_payload(
                     json.dumps({"invoice": invoice} if name == PAID else invoice)
                 )
-                options = SendOptions(key=str(invoice) if name == DUN else "")
+                options = SendOptions(key=str(invoice))
                 sent = calls.send(self.control, self._sockets[name], [value], options)
                 self.ids[name][invoice] = sent[0]
                 if name == PAID:

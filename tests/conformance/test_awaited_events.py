@@ -26,6 +26,7 @@ from tests.apps.event_app import (
     Payment,
     app,
     book,
+    book_instalments,
     dun,
     extended,
     paid,
@@ -58,11 +59,19 @@ def failure_types(flow: LocalFlow) -> list[str]:
 def test_a_payment_ends_the_dunning_once(local: LocalFlow, after: str) -> None:
     dunning = dun.send("A")
     local.advance(after)
-    event = paid.send(NINE)
-    assert paid.send(NINE).id == event.id
+    event = paid.send(NINE, key="transfer-1")
+    assert paid.send(NINE, key="transfer-1").id == event.id
     assert (dunning.result(), event.result()) == ("paid 9", dunning.id)
-    assert paid.send(NINE).result() == dunning.id
+    assert paid.send(NINE, key="transfer-1").result() == dunning.id
     assert held(local) == {}
+
+
+def test_two_equal_events_without_a_key_both_arrive(flow: LocalFlow) -> None:
+    events = [paid.send(NINE), paid.send(NINE)]
+    waits = [paid.wait("A", timeout=0).send() for _ in range(3)]
+
+    assert [wait.result() for wait in waits] == [NINE, NINE, None]
+    assert [event.result() for event in events] == [wait.id for wait in waits[:2]]
 
 
 def test_an_early_event_is_kept_for_one_of_two_runs(flow: LocalFlow) -> None:
@@ -81,8 +90,6 @@ def test_a_late_event_fails_as_undelivered_and_can_be_retried(local: LocalFlow) 
     with pytest.raises(CallFailed, match="undelivered: no step waited for this event within 2d"):
         event.result()
     again = dun.send("A")
-    with pytest.warns(UserWarning, match="equals the earlier event"):
-        assert paid.send(NINE).id == event.id
     assert held(local) == {"events.wait_for_paid@event": 1}
     retry(local)
     assert (again.result(), event.result()) == ("paid 9", again.id)
@@ -252,20 +259,12 @@ def test_no_wait_receives_an_event_whose_cancellation_is_under_way(flow: LocalFl
 def test_a_received_event_counts_once_although_its_run_was_cancelled(flow: LocalFlow) -> None:
     first = dun.send("A")
     with without_scheduler(flow):
-        event = paid.send(NINE)
+        event = paid.send(NINE, key="transfer-1")
         flow._control.store.traffic.cancels.cancel_run(event.id)
     assert first.result() == "paid 9"
     with pytest.raises(Refused, match="was cancelled"):
-        paid.send(NINE)
+        paid.send(NINE, key="transfer-1")
     assert not dun.send("A").done
-
-
-def test_an_equal_event_for_a_further_wait_is_reported(local: LocalFlow) -> None:
-    run = trial.send(Extension(7, 0), 7, 0)
-    extended.send(Extension(7, 7))
-    with pytest.warns(UserWarning, match="give each send a key"):
-        extended.send(Extension(7, 7))
-    assert run.result() == 7
 
 
 def test_a_cancelled_event_reaches_no_wait(local: LocalFlow) -> None:
@@ -279,16 +278,27 @@ def test_a_task_sends_an_event_only_if_it_succeeds(local: LocalFlow) -> None:
     assert (failure_types(local), dunning.done) == (["ValueError"], False)
     sent = book.call(NINE, fails=False)
     assert (dunning.result(), paid.handle(sent).result()) == ("paid 9", dunning.id)
-    assert paid.send(NINE).id == sent
 
 
-def test_all_senders_agree_on_repeats(local: LocalFlow) -> None:
+def test_a_task_that_is_retried_or_delivered_twice_sends_its_events_once(flow: LocalFlow) -> None:
+    queue = "billing.tasks.book_instalments"
+    with without_workers(flow):
+        booking = book_instalments.send(NINE)
+        copy = Outgoing(queue=queue, message=flow._queue._broker.take(queue)).as_repeat()
+        flow._control.store.timers.add([copy, copy])
+    booking.result()
+
+    received = [paid.wait("A", timeout=0).call() for _ in range(3)]
+    assert received == [NINE, NINE, None]
+
+
+def test_an_equal_value_is_a_further_event_for_all_senders(local: LocalFlow) -> None:
     document = {"bank": None, "amount": "9", "invoice": "A"}
-    delivery = local.deliver("events.paid", document | {"attempt": 2})
-    assert delivery is not None
-    handles = [local.send("events.paid", document), asyncio.run(paid.asend(NINE))]
-    assert {handle.id for handle in handles} == {delivery.id}
-    assert paid.wait("A").call() == NINE
+    local.deliver("events.paid", document | {"attempt": 2})
+    local.send("events.paid", document)
+    asyncio.run(paid.asend(NINE))
+
+    assert [paid.wait("A", timeout=0).call() for _ in range(4)] == [NINE, NINE, NINE, None]
 
 
 def test_a_webhook_drops_undeclared_fields_at_any_depth(local: LocalFlow) -> None:
@@ -325,7 +335,7 @@ def test_a_timeout_may_be_a_time_or_zero(local: LocalFlow) -> None:
 @pytest.mark.slow
 def test_a_large_event_is_delivered(local: LocalFlow) -> None:
     payment = Payment("A", Decimal(1), Bank("B" * 2_000_000))
-    assert paid.send(payment).id == paid.send(payment).id
+    paid.send(payment)
     assert paid.wait("A", timeout="1d").call() == payment
     with pytest.raises(ValueError, match="at most 1,000 characters"):
         paid.wait("A" * 1001)
@@ -372,6 +382,6 @@ def test_a_kept_event_is_cancelled_and_deleted_by_its_tag(local: LocalFlow) -> N
 
 
 def test_a_cancelled_event_can_be_sent_again(local: LocalFlow) -> None:
-    paid.send(NINE).cancel()
-    paid.send(NINE)
+    paid.send(NINE, key="transfer-1").cancel()
+    paid.send(NINE, key="transfer-1")
     assert dun.call("A") == "paid 9"

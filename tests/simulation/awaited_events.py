@@ -163,8 +163,9 @@ class EventTrial(Trial):
 
     def send_event(self, act: EventAct, delay: int) -> None:
         event = payload({"name": act.name, "number": act.number})
+        options = SendOptions(delay=delay, key=f"event-{act.number}" if act.is_repeated else "")
         for _ in range(1 + act.is_repeated):
-            sent = calls.send(self._control, self._find(_PAID), [event], SendOptions(delay=delay))
+            sent = calls.send(self._control, self._find(_PAID), [event], options)
         self.ids[act] = sent[0]
 
     def _cancel_due(self) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from datetime import datetime, timedelta
 from functools import cached_property
 from types import SimpleNamespace
@@ -10,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, overload
 
 from flowctl.portable.converters.conversion import ANY, converter, union_of
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
-from flowctl.portable.formats.fingerprints import fingerprint
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.step_options import to_time
@@ -84,9 +82,10 @@ class Event(Generic[T]):
     def send(self, value: T, /, *, key: str | None = None) -> Handle[str]:
         """Send an event without waiting. It is durable when this returns.
 
-        Sends of an equal value are one event; with a `key`, all sends with that key are. The result
-        of the handle is the ID of the run that has received the event. If no step receives the
-        event while it is kept, the result raises `CallFailed` with the kind `undelivered`.
+        Each send is an event, also with an equal value; sends with the same `key` are one event.
+        The result of the handle is the ID of the run that has received the event. If no step
+        receives the event while it is kept, the result raises `CallFailed` with the kind
+        `undelivered`.
         """
         return sending.dispatcher().send(self._request(value, key))  # type: ignore[no-any-return]
 
@@ -106,16 +105,10 @@ class Event(Generic[T]):
         if not isinstance(fields, dict):
             raise TypeError(f"{self.name}.send(): an event is a value with fields, got {value!r}")
         if key is None:
-            key = self._key_of(fields)
-        elif not (isinstance(key, str) and key):
+            return sending.Request(self, fields)
+
+        if not (isinstance(key, str) and key):
             raise TypeError(f"the key must be text and not empty, got {key!r}")
-        elif problem := sending.describe_invalid_key(key):
+        if problem := sending.describe_invalid_key(key):
             raise ValueError(problem)
         return sending.Request(self, fields, key)
-
-    def _key_of(self, fields: dict[str, Any]) -> str:
-        """Return the key that `flowctl.services.calls.sent_events` derives for other senders."""
-        try:
-            return "event:" + fingerprint(json.dumps(fields).encode()).whole
-        except TypeError:
-            raise TypeError(f"{self.name}.send(): an event with binary data needs a key") from None

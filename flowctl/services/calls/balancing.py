@@ -103,8 +103,7 @@ def send(
         try:
             sent = calls.send(control, target, share, options, ids=share_ids)
         except FlowError as error:
-            if not target.spec.named_by:  # the error has the IDs of events already
-                error.note_send(ids, accepted)
+            error.note_send(ids, accepted)
             raise
 
         accepted += sent

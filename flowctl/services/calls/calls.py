@@ -59,7 +59,7 @@ lazy from flowctl.model.calls.keyed_inputs import fingerprints_of_send
 lazy from flowctl.services.calls import json_text
 lazy from flowctl.services.calls.argument_checks import check as check_arguments
 lazy from flowctl.services.calls.restarts import restart as restart_call
-lazy from flowctl.services.calls.sent_events import prepare as prepare_event
+lazy from flowctl.services.calls.sent_events import check as check_events
 lazy from flowctl.services.queues import stored_calls
 lazy from flowctl.services.records import keys, repeated_keys
 lazy from flowctl.services.values.payloads import store_payloads
@@ -300,10 +300,9 @@ def messages(
     """Return the messages for payloads; their outcomes are sent to `reply_to`.
 
     `ids` are the ids of the calls (`call_ids`), where the key belongs to more than this socket.
-    An event without a key gets the ID that follows from its value instead.
     """
     if socket.spec.named_by:
-        ids, options = prepare_event(control, socket, payloads, options, ids)
+        check_events(socket, payloads)
     payloads = sendable(control, socket.network, payloads, socket.name)
     if socket.task and socket.task.result and not options.is_checked:
         check_arguments(control, socket, payloads)
