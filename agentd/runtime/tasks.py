@@ -134,14 +134,29 @@ class Context(types.SimpleNamespace):
 
     @property
     def due_at(self) -> Any:
-        """The due time of a scheduled run as a datetime; None in other runs."""
+        """The due time of a scheduled run in the time zone of its schedule; None in other runs."""
         from datetime import datetime
 
         due = vars(self).get("due")
-        return datetime.fromisoformat(due) if due else None
+        if not due:
+            return None
+
+        moment = datetime.fromisoformat(due)
+        zone = self._call.get("due_zone")
+        return moment.astimezone(_zone(zone)) if zone else moment
 
     def __setattr__(self, name: str, value: object) -> NoReturn:
         raise AttributeError("the context cannot be changed")
+
+
+def _zone(name: str) -> Any:
+    from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+    try:
+        return ZoneInfo(name)
+    except ZoneInfoNotFoundError:
+        remedy = "add the package tzdata to the requirements"
+        raise Fault("value", f'the task cannot load the time zone "{name}"; {remedy}') from None
 
 
 class Output(dict):  # type: ignore[type-arg]

@@ -5,7 +5,7 @@ from msgspec import Struct, structs
 
 from flowctl.base import decoding
 from flowctl.model.calls.comparisons import ComparisonRequest
-from flowctl.model.calls.messages import Message, Outgoing, Payload
+from flowctl.model.calls.messages import Due, Message, Outgoing, Payload
 from flowctl.model.summaries import CallRecords
 
 
@@ -16,8 +16,7 @@ class RecordedContext(Struct, frozen=True, kw_only=True):
     run_id: str
     parent: str
     attempt: int
-    due: str
-    """As `Message.due`."""
+    due: Due
     tags: dict[str, str]
     run_input: tuple[str, bool, str] | None = None
     """As `run_inputs.for_executor` returns it."""
@@ -28,7 +27,12 @@ class RecordedContext(Struct, frozen=True, kw_only=True):
         """Return a first message with this context, except for the IDs; it keeps all retries."""
         tags = tuple(f"{name}={value}" for name, value in self.tags.items())
         return structs.replace(
-            message, due=self.due, tags=tags, attempt=self.attempt, polls=self.attempt - 1
+            message,
+            due=self.due.text,
+            due_zone=self.due.zone,
+            tags=tags,
+            attempt=self.attempt,
+            polls=self.attempt - 1,
         )
 
 

@@ -16,6 +16,7 @@ from cronsim import CronSim, CronSimError
 from msgspec import Struct
 
 from flowctl.errors import InvalidInput
+from flowctl.model.calls.messages import Due
 from flowctl.model.networks.cron import needs_both_days, standard_cron
 from flowctl.model.networks.schedule import Catchup, Schedule
 
@@ -140,6 +141,11 @@ def due_text(schedule: Schedule, due: datetime) -> str:
     '2026-07-01T00:00:00+02:00'
     """
     return due.astimezone(zone_of(schedule)).isoformat()
+
+
+def due_in_zone(schedule: Schedule, due: datetime) -> Due:
+    """Return a due time with the name of the schedule's zone, for the messages of its run."""
+    return Due(due_text(schedule, due), "" if schedule.timezone == "UTC" else schedule.timezone)
 
 
 def _until(schedule: Schedule, after: datetime, end: datetime) -> Iterator[datetime]:

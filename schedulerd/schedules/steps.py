@@ -22,7 +22,7 @@ from flowctl.planning.overlap import decide_overlap
 from flowctl.planning.schedule import (
     AT_ONCE,
     MissedTimes,
-    due_text,
+    due_in_zone,
     missed_times,
     next_due,
     times_to_fire,
@@ -163,11 +163,10 @@ def _with_message(fire: Fire, stored: StoredSchedule, now: datetime) -> Fired:
     times = filter(None, (fire.due_at, fire.waiting_since))
     call_id = fire_call_id(fire.socket, " ".join(time.isoformat() for time in times))
     options = SendOptions(
-        due=due_text(stored.schedule, fire.due_at),
         scheduled=True,
         schedule_id=stored.id if stored.key else "",
         tags=stored.tags,
-    )
+    ).with_due(due_in_zone(stored.schedule, fire.due_at))
     value = Value(stored.schedule.payload.encode(), ARGUMENTS if stored.key else JSON)
     sent_at = now if fire.waiting_since else fire.due_at
     message = Message.first(call_id, value, options, sent_at=sent_at)

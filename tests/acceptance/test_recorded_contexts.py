@@ -1,7 +1,9 @@
 """`--from CALL` runs a recorded call again with its context."""
 
 import json
+from datetime import datetime
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -18,11 +20,11 @@ app = App("shop")
 
 def note(context):
     seen = {name: getattr(context, name) for name in ("call_id", "run_id", "parent", "attempt")}
-    seen |= {"tags": dict(context.tags), "due": str(context.due_at)}
+    seen |= {"tags": dict(context.tags), "due": repr(context.due_at)}
     with open(NOTES, "a") as notes:
         print(json.dumps(seen | {"input": context.run_input(begin)}), file=notes)
 
-@app.task(cron="0 3 * * *")
+@app.task(cron="0 3 * * *", timezone="Europe/Berlin")
 def begin(region: str = "north") -> None:
     report.options(tags={"tenant": "ann"}).send()
 
@@ -59,7 +61,7 @@ def test_the_call_and_what_it_sends_see_the_recorded_context(
 
     recorded = json.loads(notes.read_text().splitlines()[-1])
     assert recorded["attempt"] == 2
-    assert recorded["due"].startswith("2025-01-01 03:00")
+    assert recorded["due"] == repr(datetime(2025, 1, 1, 3, tzinfo=ZoneInfo("Europe/Berlin")))
     assert recorded["tags"] == {"tenant": "ann"}
     Path(f"{notes}.repaired").touch()
 

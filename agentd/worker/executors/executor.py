@@ -141,6 +141,8 @@ def call_head(call: ActiveCall) -> dict[str, Any]:
         head["credits"] = CREDITS if call.stream.announce else 0
     if message.canvas:
         head["is_step"] = True
+    if message.due_zone:
+        head["due_zone"] = message.due_zone
     if message.traceparent:
         head["traceparent"] = message.traceparent
     return {**head, "parts": call.parts} if call.parts else head

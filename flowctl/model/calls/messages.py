@@ -154,11 +154,22 @@ class Gather(Struct, frozen=True, array_like=True):
     """How the ticket was divided further."""
 
 
+class Due(Struct, frozen=True):
+    """The due time of a run, as `Message.due` and `Message.due_zone`; empty if it has none."""
+
+    text: str = ""
+    zone: str = ""
+
+
+NOT_DUE = Due()
+
+
 class RunAttributes(Struct, frozen=True, kw_only=True):
     """The fields of `Message` that a sender sets and all later messages of the run inherit."""
 
     traceparent: str = ""
     due: str = ""
+    due_zone: str = ""
     priority: str = ""
     cleans_up: bool = False
 
@@ -190,6 +201,10 @@ class SendOptions(RunAttributes, frozen=True, kw_only=True):
             str(self.key).encode()
         except UnicodeEncodeError:
             raise InvalidInput(describe_invalid_key(str(self.key))) from None
+
+    def with_due(self, due: Due) -> SendOptions:
+        """Return these options with a due time."""
+        return structs.replace(self, due=due.text, due_zone=due.zone)
 
     def with_tags(self, tags: object) -> SendOptions:
         """Return these options with further tags, given as a mapping or texts `NAME=VALUE`.
@@ -267,6 +282,8 @@ class Message(Value, frozen=True, kw_only=True):
     sent_at: datetime | None = None
     due: str = ""
     """The due time of a scheduled run, as ISO text in the time zone of its schedule."""
+    due_zone: str = ""
+    """The name of that time zone; empty for UTC."""
     priority: str = ""
     """One of `PRIORITIES`; empty if neither the sender nor a socket or plug has set one."""
     cleans_up: bool = False

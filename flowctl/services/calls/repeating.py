@@ -19,6 +19,7 @@ from flowctl.model.addresses import (
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import HANDLER
 from flowctl.model.calls.messages import (
+    Due,
     Message,
     Outgoing,
     Payload,
@@ -148,13 +149,13 @@ def with_late_tickets(message: Message, around: Sequence[Collector]) -> Message:
 
 
 def new_message(
-    control: Control, old: Call, value: Value, due: str, *, run_id: str = "", once: bool = False
+    control: Control, old: Call, value: Value, due: Due, *, run_id: str = "", once: bool = False
 ) -> Message:
     """Return the message that repeats a call in a run, by default a new one.
 
     With `once`, the message has a key. A handler stays a handler, to pass on its failure.
     """
-    options = SendOptions(run_id=run_id, replays=old.id, due=due, key=old.id if once else "")
+    options = SendOptions(run_id=run_id, replays=old.id, key=old.id if once else "").with_due(due)
     call_id = repeat_id(old.id) if once else CallId(new_id())
     message = Message.first(call_id, value, options, sent_at=control.clock.now())
     if not old.is_handler:

@@ -24,7 +24,7 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.messages import NOT_DUE, Due, Payload, SendOptions
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
@@ -36,7 +36,7 @@ from flowctl.model.networks.stored_schedules import (
     id_in,
 )
 from flowctl.model.summaries import ScheduleRow
-from flowctl.planning.schedule import due_text, zone_of
+from flowctl.planning.schedule import due_in_zone, zone_of
 from flowctl.portable.celery.names import BEAT_PROCESSOR
 from flowctl.recipe.load import run_time_schedules
 from flowctl.services.control import Control
@@ -304,30 +304,27 @@ def fire(control: Control, address: str) -> CallId:
     socket, stored = find(control, address)
     schedule = stored.schedule
     payload = _arguments(schedule) if stored.key else calls.json_payload(schedule.payload)
-    options = SendOptions(due=due_text(schedule, control.clock.now()), tags=stored.tags)
+    options = SendOptions(tags=stored.tags).with_due(due_in_zone(schedule, control.clock.now()))
     return calls.send(control, socket, [payload], options)[0]
 
 
-def due_of(control: Control, call: Call) -> str:
-    """Return the due time that a recorded call had, as for `Message.due`.
-
-    It is empty if no schedule started it.
-    """
+def due_of(control: Control, call: Call) -> Due:
+    """Return the due time that a recorded call had; `NOT_DUE` if no schedule started it."""
     with suppress(NotFound):
         while (fired := control.store.scheduling.fire_of(call.run_id)) is None:
             first = control.store.traffic.calls.get(call.run_id)
             if not first.replays:
-                return ""
+                return NOT_DUE
             call = control.store.traffic.calls.get(first.replays)
         if schedule_id := id_in(fired.socket):
             keyed = control.store.schedules.with_ids([schedule_id], with_payload=False)
-            return due_text(keyed[0].schedule if keyed else Schedule(), fired.due_at)
+            return due_in_zone(keyed[0].schedule if keyed else Schedule(), fired.due_at)
         socket = sockets.find(control, address_of_queue(fired.socket))
-        return due_text(socket.spec.schedule or Schedule(), fired.due_at)
-    return ""
+        return due_in_zone(socket.spec.schedule or Schedule(), fired.due_at)
+    return NOT_DUE
 
 
-def due_times(control: Control, calls: Sequence[Call]) -> dict[str, str]:
+def due_times(control: Control, calls: Sequence[Call]) -> dict[str, Due]:
     """Return the `due_of` some calls by ID; calls that certainly have none are omitted.
 
     It needs few queries if most have none.

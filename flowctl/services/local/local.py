@@ -27,7 +27,7 @@ from flowctl.base.system import process_groups
 from flowctl.base.system.polling import poll
 from flowctl.errors import FlowError, Refused, TimedOut
 from flowctl.model.addresses import address_of, socket_name
-from flowctl.model.calls.messages import Message, Outgoing, Payload, SendOptions
+from flowctl.model.calls.messages import NOT_DUE, Message, Outgoing, Payload, SendOptions
 from flowctl.model.calls.tickets import issue
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.local_run import (
@@ -39,7 +39,7 @@ from flowctl.model.local_run import (
     write,
 )
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.planning.schedule import due_text
+from flowctl.planning.schedule import due_in_zone
 from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.local.prompt_marker import RunningTime
@@ -135,8 +135,8 @@ def _begin(
         socket = sockets.find(control, address_of(spec.name, feed.socket))
         around = repeating.collectors_around(control, socket) if is_trial else []
         schedule = socket.spec.schedule
-        due = due_text(schedule, control.clock.now()) if schedule else ""
-        options = SendOptions(run_id=run_id, due=due)
+        due = due_in_zone(schedule, control.clock.now()) if schedule else NOT_DUE
+        options = SendOptions(run_id=run_id).with_due(due)
 
         for payload in sendable(control, spec.name, feed.payloads):
             message = Message.first(

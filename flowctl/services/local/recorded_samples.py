@@ -17,7 +17,7 @@ from flowctl.model.addresses import SocketName, processor_of, socket_name
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.comparisons import MAX_BYTES, MAX_VALUE, CallFinding, ComparedCall, Effect
-from flowctl.model.calls.messages import Message, SendOptions
+from flowctl.model.calls.messages import NOT_DUE, Message, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
@@ -125,8 +125,8 @@ class SampleWriter:
         return self._with_outcome(call, given, result)
 
     def _with_outcome(self, call: Call, given: Value, result: Value | None) -> ComparedCall:
-        due = schedules.due_of(self._control, call) if self._has_schedules else ""
-        message = Message.first(call.id, given, SendOptions(run_id=call.run_id, due=due))
+        due = schedules.due_of(self._control, call) if self._has_schedules else NOT_DUE
+        message = Message.first(call.id, given, SendOptions(run_id=call.run_id).with_due(due))
         compared = ComparedCall(
             message=replace(message, parent=call.parent, attempt=call.attempt),
             has_failed=call.status is CallStatus.FAILED,

@@ -13,7 +13,7 @@ from flowctl.base import decoding
 from flowctl.base.text.formatting import plural
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.messages import NOT_DUE, Message, Outgoing
 from flowctl.model.calls.replay_plans import JoinValue, ReplayPlan
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
@@ -103,7 +103,7 @@ def _send_as_new_runs(
     sends: list[tuple[Call, Message]] = []
     for call in calls:
         if value := inputs.get(call.id):
-            due = due_times.get(call.id, "")
+            due = due_times.get(call.id, NOT_DUE)
             message = repeating.new_message(control, call, value, due, once=True)
             # A join that also gets its other values runs again.
             ends = _gathers(collectors) if call.id in planned.join_values else collectors
