@@ -42,6 +42,7 @@ lazy from flowctl.services.sources import (
     celery_plans,
     env_files,
     installed_versions,
+    library_variables,
     shell_variables,
     variable_scan,
 )
@@ -85,6 +86,8 @@ class Discovery:
         self.notes: list[str] = []
         self.unset: set[str] = set()
         """The variables that the applications look up, and that have no value."""
+        self.result_seconds = 0.0
+        """How long the applications expect flowctl to keep the results of their tasks."""
 
     def find(self, spec: ProcessorSpec) -> Application:
         """Return the application in the source of a processor.
@@ -101,7 +104,6 @@ class Discovery:
         import_environ = _environ_for_import(shell_names if spec.env_file else ()) | recipe_values
 
         report = probe(source, import_environ, spec.interpreter)
-        self.notes += map(printable, report.description.notes)
         root = Path(source.project or source.path).resolve()
         uploaded = _files(str(root), source.exclude)
 
@@ -115,6 +117,7 @@ class Discovery:
         keys = _in_place(spec, report, hosts) if is_in_place else self._for_copy(spec, report, copy)
 
         looked_up = {*report.variables, *variable_scan.mentioned_variables(str(root), uploaded)}
+        looked_up |= set() if spec.env_file else _of_libraries(uploaded, hosts)
         shell_names += shell_variables.other_spellings(looked_up, shell_names)
 
         if not (spec.env_file or self._is_private):
@@ -126,9 +129,10 @@ class Discovery:
         else:
             names_for_tasks = self._used_shell_variables(spec, shell_names, looked_up)
 
-        if self.warns and not is_in_place:
+        local_reason = ""
+        if not is_in_place:
             task_environ = {name: os.environ[name] for name in names_for_tasks} | recipe_values
-            self.warnings += _try_copy(
+            local_reason = self._try_copy(
                 spec, HomeImport(report, import_environ), copy, shell_names, task_environ
             )
 
@@ -140,7 +144,25 @@ class Discovery:
         self.warnings[:0] = map(
             printable, [*_import_warnings(report), *report.description.warnings]
         )
-        return self._application(source, report, keys, "" if is_in_place else copy.fatal())
+        return self._application(source, report, keys, local_reason)
+
+    def _try_copy(
+        self,
+        spec: ProcessorSpec,
+        first: HomeImport,
+        copy: CopyDifferences,
+        shell: list[str],
+        of_tasks: dict[str, str],
+    ) -> str:
+        """Import an application again in a copy; add warnings, and return why no copy can work."""
+        if not (self.warns or copy.configuration()):
+            return copy.fatal()
+
+        home = _as_at_home(spec, first, shell)
+        dotenv = read_dotenv(spec, copy)
+        trial = Trial() if copy.fatal() else try_upload(spec, home, dotenv, of_tasks)
+        self.warnings += upload_warnings(spec.source, home, copy, dotenv, trial)
+        return copy.fatal() or copy.lost_settings(trial.changed)
 
     def task_warnings(self, spec: NetworkSpec) -> list[str]:
         """Return what changes for the Celery tasks of a network, given the keys of its sockets."""
@@ -155,9 +177,11 @@ class Discovery:
         self, source: Source, report: Report, keys: dict[str, Any], local_reason: str
     ) -> Application:
         description = report.description
+        self.notes += map(printable, description.notes)
         applied = partial(self._applied_processors, source, description)
         if source.celery:
             self._celery.append(description)
+            self.result_seconds = max(self.result_seconds, description.result_seconds)
             self.notes += celery_plans.cost_of_processors(description, report.memory)
         if self._hosts_of:
             added = celery_plans.added_queues(description, applied(""))
@@ -446,18 +470,12 @@ def _import_path(folders: Iterable[str]) -> dict[str, str]:
     return {"PYTHONPATH": path} if path else {}
 
 
-def _try_copy(
-    spec: ProcessorSpec,
-    first: HomeImport,
-    copy: CopyDifferences,
-    shell: list[str],
-    of_tasks: dict[str, str],
-) -> list[str]:
-    """Import an application again in a copy, and return the warnings about its upload."""
-    home = _as_at_home(spec, first, shell)
-    dotenv = read_dotenv(spec, copy)
-    trial = Trial() if copy.fatal() else try_upload(spec, home, dotenv, of_tasks)
-    return list(upload_warnings(spec.source, home, copy, dotenv, trial))
+def _of_libraries(files: set[str], hosts: Hosts | None) -> set[str]:
+    """Return the prefixes of the variables of libraries, and those that tasks already have."""
+    prefixes = library_variables.prefixes_for(files)
+    applied = hosts.applied.env_file if hosts and hosts.applied else ()
+    stored = (name for file in applied for name in file.shell)
+    return prefixes | {name for name in stored if name.startswith(tuple(prefixes))}
 
 
 def _as_at_home(spec: ProcessorSpec, first: HomeImport, shell: list[str]) -> HomeImport:

@@ -100,6 +100,13 @@ class CopyDifferences:
         ]
         return f"the import reads {first_of(files)}, which uploads leave out" if files else ""
 
+    def lost_settings(self, changed: Collection[str]) -> str:
+        """Return a phrase if settings change in a copy that lacks configuration; empty if not."""
+        lacking = self.configuration()
+        if not (lacking and changed):
+            return ""
+        return f"{lacking}, so {printable(first_of(sorted(changed)))} would get other values"
+
     def data_settings(self, moved: Mapping[str, str]) -> list[str]:
         """Return the settings for data among those that move with a copy, as `NAME (path)`."""
         names_by_path: dict[Path, str] = {}

@@ -200,6 +200,14 @@ class Repository:
             name for text in contents for name in _FILTER.findall(text.decode(errors="replace"))
         }
 
+    def filtered_code(self, name: str) -> list[str]:
+        """Return the files in the folder of the code that have a filter, except notebooks."""
+        self._git("read-tree", self._commit)
+        folder = posixpath.normpath(self._source.path)
+        selection = f":(attr:filter={name},literal){folder}", ":(exclude)*.ipynb"
+        listed = self._git("--work-tree=.", "ls-files", "-z", "--", *selection)
+        return listed.decode(errors="replace").split("\0")[:-1]
+
     def provides(self, name: str) -> bool:
         """Return whether the code may have a module or package of this top-level name."""
         base = posixpath.join(self._source.path, name)

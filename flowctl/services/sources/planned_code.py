@@ -16,7 +16,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from flowctl.base.text.formatting import first_of
+from flowctl.base.text.formatting import first_of, printable
 from flowctl.errors import InvalidInput, Refused
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source, SourceKind
 from flowctl.model.networks.source import is_commit, remote_ref
@@ -175,26 +175,35 @@ class PlannedCode:
         self._check_content(spec, repository)
 
     def _check_content(self, spec: ProcessorSpec, repository: Repository) -> None:
+        with suppress(InvalidInput):  # the build reports it
+            self._check_filters(spec, repository)
         if not self._warns:
             return
+
         self._check_imports(spec, repository.text, repository.provides)
-        with suppress(InvalidInput):  # the build reports it
-            self._check_filters(spec, repository.filters())
+        with suppress(InvalidInput):
             self._check_dependencies(spec, repository)
 
-    def _check_filters(self, spec: ProcessorSpec, filters: set[str]) -> None:
+    def _check_filters(self, spec: ProcessorSpec, repository: Repository) -> None:
+        """Refuse code that hosts would get as the repository stores it, such as encrypted."""
+        filters = repository.filters()
         if "lfs" in filters and not shutil.which("git-lfs"):
             self.warnings.append(
                 f"the repository of {spec.name} has files in Git LFS, "
                 "and builds fail on hosts that "
                 "lack git-lfs, as this machine does; install it"
             )
-        if others := sorted(filters - {"lfs"}):
-            self.warnings.append(
-                f"hosts do not run the filter {first_of(others)} of .gitattributes, so {spec.name} "
-                "gets those files as the repository stores them; if tasks read them, "
-                "use a `project` source"
-            )
+
+        for name in sorted(filters - {"lfs"}):
+            if files := repository.filtered_code(name):
+                raise Refused(
+                    printable(
+                        f"processor {spec.name}: hosts do not run the git filter {name}, "
+                        f"so tasks would read another content in {first_of(files)}"
+                    ),
+                    remedy="upload your checkout with a `project` source, "
+                    "or set `path` to a folder without these files",
+                )
 
     def _check_dependencies(self, spec: ProcessorSpec, repository: Repository) -> None:
         if not spec.source.dependencies:

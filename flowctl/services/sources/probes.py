@@ -55,6 +55,8 @@ class Description(Struct, frozen=True, kw_only=True):
     """The tasks that Celery would not start again after a crash."""
     tasks_with_secrets: list[str] = []
     """The tasks that have a parameter such as `password`."""
+    result_seconds: float = 0.0
+    """How long its settings keep results in flowctl; 0 if they have the default."""
     module_files: dict[str, str] = {}
     """The file of each module of the project that can be imported by name."""
     warnings: list[str] = []

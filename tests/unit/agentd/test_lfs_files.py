@@ -15,8 +15,11 @@ from agentd.provisioning.allowed_sources import SourceRefused
 from agentd.provisioning.builds import BuildLog
 from agentd.provisioning.sources import fetch_code
 from flowctl.base.clock import SystemClock
-from flowctl.errors import BuildFailed
-from flowctl.model.networks.flow import Source, SourceKind
+from flowctl.errors import BuildFailed, Refused
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source, SourceKind
+from flowctl.services.control import Control
+from flowctl.services.networks import recipes
+from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.sources.git_code import Repository as PlannedRepository
 from flowctl.services.sources.project_files import read_project
 from tests.servers.authority import Authority
@@ -168,3 +171,23 @@ def test_a_plan_finds_the_filters_of_a_repository(repository: Repository) -> Non
     repository.commit(attributes, "src/.gitattributes")
     planned = PlannedRepository(Source(kind=SourceKind.GIT, url=repository.url))
     assert planned.filters() == {"lfs", "git-crypt"}
+
+
+@pytest.mark.slow
+def test_a_plan_refuses_code_with_a_filter_that_hosts_do_not_run(
+    repository: Repository, control: Control
+) -> None:
+    repository.commit("key", "src/keys/bank.pem")
+    repository.commit("{}", "src/keys/notes.ipynb")
+    repository.commit("def run(): ...", "other/shop.py")
+    repository.commit("keys/** filter=git-crypt\nunused/** filter=old", "src/.gitattributes")
+
+    def plan(path: str) -> None:
+        source = Source(kind=SourceKind.GIT, url=repository.url, module="shop", path=path)
+        spec = NetworkSpec(name="shop", processors=(ProcessorSpec(name="pay", source=source),))
+        recipes.plan(control, Recipe(spec=spec, source=""), warns=False)
+
+    plan("other")
+    for path in ("", "src"):
+        with pytest.raises(Refused, match=r"filter git-crypt, so .* in src/keys/bank\.pem$"):
+            plan(path)

@@ -101,6 +101,22 @@ def test_one_host_runs_it_in_place_with_the_shell(
 
 
 @pytest.mark.slow
+def test_an_upload_gets_and_keeps_the_variables_of_its_libraries(
+    control: Control, project: Path, found: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write(project, {"shop.py": "def export():\n    import boto3\n"})
+    monkeypatch.setenv("AWS_PROFILE", "production")
+    monkeypatch.setenv("OPENAI_API_KEY", "of-another-project")
+    (shell,) = apply(control, "r.yaml")[0].env_file
+    assert "AWS_PROFILE" in shell.shell
+    assert "OPENAI_API_KEY" not in shell.shell
+
+    monkeypatch.delenv("AWS_PROFILE")
+    with pytest.raises(Refused, match="the tasks have AWS_PROFILE from an earlier apply"):
+        apply(control)
+
+
+@pytest.mark.slow
 def test_it_stays_on_its_host_when_another_joins(servers: Control, found: dict[str, Any]) -> None:
     assert apply(servers)[0].host == "here"
     beat(servers.store, "second")

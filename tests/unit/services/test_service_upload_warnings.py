@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.errors import RecipeError
 from flowctl.model.networks.source import Source, SourceKind
 from flowctl.services.networks import python_flows
 from flowctl.services.sources.probes import probe
@@ -128,6 +129,14 @@ def test_a_setting_from_a_variable_of_the_session_is_named(project, monkeypatch)
     monkeypatch.setenv("TZ", "Asia/Tokyo")
     warnings = warnings_of(project, "TIME_ZONE = os.environ.get('TZ', 'UTC')")
     assert names_after("has other values of ", warnings) == ["TIME_ZONE"]
+
+
+@pytest.mark.slow
+def test_a_copy_that_would_fall_back_to_a_default_setting_is_refused(project):
+    code = "FILE = BASE / 'local.db'\nDATABASE = FILE.read_text() if FILE.exists() else 'test'"
+    with pytest.raises(RecipeError) as raised:
+        warnings_of(project, code, {"local.db": "real"})
+    assert "local.db, which uploads leave out, so DATABASE would" in str(raised.value.problems[0])
 
 
 @pytest.mark.slow
