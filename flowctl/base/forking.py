@@ -19,9 +19,11 @@ import os
 import sys
 import threading
 from collections.abc import Callable
+from functools import cache
 from itertools import count
 from types import TracebackType
 from weakref import WeakValueDictionary
+lazy import ctypes
 
 FORK_TIMEOUT = 5.0
 """Seconds that a fork waits for operations of other threads."""
@@ -112,6 +114,21 @@ def notice() -> None:
         with _Here.arrivals.setdefault(pid, threading.Lock()):
             if pid != _Here.pid:
                 _in_child()
+
+
+@cache
+def prepare_for_forks_in_c() -> None:
+    """Let a child forget the threads that waited for a lock, also without Python's hooks.
+
+    Python lists such threads in entries that lie on their own stacks. The child gives these stacks
+    to its new threads, and crashes at a later release of a lock. `os.fork` empties the list with
+    the same function.
+    """
+    if sys.platform == "linux":
+        library = ctypes.CDLL(None)
+        # glibc exports the function only under the second name, with a fourth argument.
+        register = getattr(library, "pthread_atfork", None) or library["__register_atfork"]
+        register(None, None, ctypes.pythonapi["_PyParkingLot_AfterFork"], None)
 
 
 def sever(descriptor: int) -> None:

@@ -15,7 +15,7 @@ from functools import partial
 from typing import NamedTuple
 
 from flowctl.base.config.settings import Settings
-from flowctl.base.forking import Lock, ProcessBound
+from flowctl.base.forking import Lock, ProcessBound, prepare_for_forks_in_c
 from flowctl.base.text.environments import address_in
 from flowctl.errors import Refused
 from flowctl.model.addresses import address_of, has_network
@@ -180,6 +180,8 @@ class ClientSession(ProcessBound):
                 self._control = self._open_control()
 
     def _open_control(self) -> Control:
+        prepare_for_forks_in_c()  # uWSGI may fork after the broker has started its threads
+
         if self.settings.state.startswith("sqlite:"):
             self.settings.paths.make()
         with ExitStack() as opening:

@@ -33,6 +33,7 @@ from flowctl.services.control import open_control
 from flowctl.base.config.settings import load
 from tests.support.stores import finished_commit, outgoing
 
+faulthandler.enable()
 faulthandler.register(signal.SIGUSR1)
 way, queue = sys.argv[1:]
 done, told = os.pipe(), os.pipe()
@@ -241,7 +242,8 @@ with Flow(queue) as flow:
         children.append(child)
     assert flow.price.total(3, timeout=60) == [3]
     assert list(begun) == [[9], [9]]
-    assert [os.waitpid(child, 0)[1] for child in children] == [0] * 3
+    ends = [os.waitpid(child, 0)[1] for child in children]
+    assert ends == [0] * 3, ends
     assert flow.price.total(4, timeout=60) == [4]
 """
 _SHOP = """
@@ -289,3 +291,39 @@ def shop(store: Store, tmp_path: Path) -> Iterator[str]:
 @pytest.mark.parametrize("way", ["python", "c"])
 def test_child_calls_and_receives_its_own_replies(shop: str, way: str) -> None:
     _run(_CALLS, way, shop)
+
+
+_MANY_LOCKS = """
+from flowctl import Flow
+
+def fill_stack():
+    together.wait()
+    eval("[" * 150 + "]" * 150)
+
+with Flow(queue) as flow:
+    assert list(flow.price.total.map([1, 2], timeout=60)) == [[1], [2]]  # starts threads
+    if (child := fork()) == 0:
+        # Python sorts waiting threads into a few hundred lists, by the address of the lock.
+        locks = [threading.Lock() for _ in range(1000)]
+        for lock in locks:
+            lock.acquire()
+            lock.acquire(timeout=0.0001)
+
+        # The new threads get the stacks of the parent's threads.
+        together = threading.Barrier(4)
+        threads = [threading.Thread(target=fill_stack) for _ in range(4)]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+
+        for lock in locks:
+            lock.release()
+        os._exit(0)
+    assert os.waitpid(child, 0)[1] == 0
+"""
+
+
+@pytest.mark.parametrize("store", ["embedded"], indirect=True)
+def test_child_of_a_fork_in_c_forgets_the_waiting_threads_of_its_parent(shop: str) -> None:
+    _run(_MANY_LOCKS, "c", shop)
