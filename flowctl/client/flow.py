@@ -340,6 +340,7 @@ class Flow:
         canary: str | Literal[0] | None = None,
         decide_within: Duration = 0.0,
         allow_older: bool = False,
+        force: bool = False,
     ) -> bool:
         """Apply recipes, and return whether anything changed.
 
@@ -355,6 +356,7 @@ class Flow:
         With a `canary` such as `"10%"`, new code gets that share of the runs until its verdict, for
         which `wait` waits; `0` overrides the `canary` of the recipe. After `decide_within` (default
         15 minutes) it is undecided. `allow_older` accepts a git commit older than the live one.
+        `force` removes tasks and plugs even if work waits for them.
 
         Raises:
             RecipeError: the recipe is invalid. Nothing was changed.
@@ -365,7 +367,8 @@ class Flow:
             Undecided: with `wait`, the canary got no verdict in time.
             TimedOut: with `wait`, the processors were not ready in time.
             Refused: the code does not exist, or was withdrawn and no `canary` is given; with
-                `wait`, a processor cannot start; the commit is that of a late pipeline.
+                `wait`, a processor cannot start; the commit is that of a late pipeline; work waits
+                for a removed task.
         """
         _require_cluster("Flow.apply")
 
@@ -377,7 +380,9 @@ class Flow:
 
         share = None if canary is None else str(canary)
         limit = timeout_seconds(decide_within)
-        request = release_checks.Request(canary=share, within=limit, allow_older=allow_older)
+        request = release_checks.Request(
+            canary=share, within=limit, allow_older=allow_older, force=force
+        )
 
         seconds = timeout_seconds(timeout)
         callbacks = _log_warnings, self._on_applied

@@ -261,7 +261,7 @@ def test_held_calls_keep_the_type_and_end_with_their_socket(office: Office) -> N
     until(lambda: call in cluster.flowctl("ls", "approvals", "-o", "json"), "the held call")
     refused = cluster.invoke("apply", "-", "-y", stdin=head + "{type: gate, sockets: {paper: {}}}")
     assert "sign must stay an approval while it holds 1 call" in refused.stderr
-    cluster.flowctl("apply", "-", "-y", stdin=approval % "other")
+    cluster.flowctl("apply", "-", "-y", "--force", stdin=approval % "other")
     until(lambda: "removed" in cluster.invoke("result", call).stderr, "the end of the call")
     cluster.flowctl("delete", "network", "desk", "--purge", "-y")
 

@@ -57,7 +57,7 @@ def test_messages_of_a_removed_plug_are_listed_and_can_be_moved(live: Command) -
     until(lambda: not live.ok("ls", "workers", "--processor", "b", "-o", "name").out, "b ends")
     live.ok("send", "a.rows", "7")
     holds(live, "change.a.rows-b.keep", 1)
-    result = live.ok("apply", "-", stdin=recipe(plugs=""))
+    result = live.ok("apply", "-", "--force", stdin=recipe(plugs=""))
     assert "1 message left in change.a.rows-b.keep" in result.err
     row = queue_row(live, "change.a.rows-b.keep")
     assert row is not None

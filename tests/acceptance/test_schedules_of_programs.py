@@ -70,13 +70,15 @@ def test_a_program_saves_schedules_that_commands_and_releases_know(cluster: Clus
     retyped = release(cluster, SOURCE.replace("tenant: str", "tenant: int"), "plan")
     assert "no longer fits the arguments of 2 run-time schedules" in " ".join(retyped.split())
     same_name = SOURCE.replace("\ndef report", '(name="report")\ndef summary')
-    assert "stranded" not in release(cluster, same_name, "apply", "-y", "--wait")
+    assert "run-time schedule" not in release(cluster, same_name, "apply", "-y", "--wait")
     call_count = len(cluster.json(*of_acme)["items"])
     cluster.flowctl("schedule", "resume", "report:acme/often")
     until(lambda: len(cluster.json(*of_acme)["items"]) > call_count, "a call of the new function")
     cluster.flowctl("schedule", "pause", "report:acme/often")
-    renamed = release(cluster, SOURCE.replace("def report", "def summary"), "apply", "-y")
-    assert "2 run-time schedules, which will be stranded" in " ".join(renamed.split())
+    renamed = release(
+        cluster, SOURCE.replace("def report", "def summary"), "apply", "-y", "--force"
+    )
+    assert "2 run-time schedules call tasks.report" in " ".join(renamed.split())
     assert statuses(cluster) == {"acme/often": "stranded", "bolt": "stranded"}
     assert "tasks.report was removed, but has 2" in cluster.invoke("status").stdout
     assert "Permanently delete 2" in cluster.invoke("schedule", "rm", "report:*").stderr

@@ -31,7 +31,8 @@ from flowctl.recipe.changes.diff import diff
 from flowctl.services.calls import backfills, keyed_schedules, schedules
 from flowctl.services.control import Control, open_control
 from flowctl.services.leader.flow_cache import FlowCache
-from flowctl.services.networks import affected, affected_schedules, sockets, undo
+from flowctl.services.networks import affected, affected_schedules, recipes, sockets, undo
+from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.state.store import Store
 from schedulerd.schedules import cron as cron_module
 from schedulerd.schedules.cron import Cron
@@ -327,8 +328,10 @@ def test_schedules_follow_a_move_and_renamings(control) -> None:
 def test_a_removed_task_strands_its_schedules_until_it_returns(control) -> None:
     save(control, "acme")
     cron = lead(control)
-    (warning,) = affected.rule_warnings(control, diff(shop("other", "report"), shop("other")))
-    assert "tasks.report has 1 run-time schedule, which will be stranded" in warning
+    planned = recipes.plan(control, Recipe(spec=shop("other"), source=""))
+    with pytest.raises(Refused, match=r"1 run-time schedule calls tasks\.report") as refusal:
+        recipes.apply(control, planned)
+    assert "flowctl schedule rm 'shop/tasks.report:*'" in refusal.value.remedy
     stores.apply(control.store, shop("other"))
     assert fire(control, cron, 60) == 0
     assert [row.status for row in schedules.list_schedules(control)] == ["stranded"]

@@ -325,8 +325,9 @@ ELSEWHERE = {
     "library update": "--overwrite",
     "up": "--agents --detach --slots",
     "down": "--force",
-    "plan": "--against --allow-older --celery --django --sample --strict --task --timeout",
-    "apply": "--allow-older --celery --django --strict",
+    "plan": "--against --allow-older --celery --django --force --sample --strict --task --timeout",
+    "apply": "--allow-older --celery --django --force --strict",
+    "restore": "--force",
     "diff": "--celery --django",
     "export": "--celery --django",
     "ui": "--ascii --behind-proxy --bell --certificate --command --host --key --keymap --mouse --port "

@@ -28,7 +28,13 @@ from flowctl.services.calls import (
     schedules,
 )
 from flowctl.services.control import Control
-from flowctl.services.networks import embedded_recipes, recipe_reading, recipes, sockets
+from flowctl.services.networks import (
+    embedded_recipes,
+    recipe_reading,
+    recipes,
+    sockets,
+    waiting_work,
+)
 from flowctl.services.records import tags
 from flowctl.services.runs import run_cancellations
 from flowctl.services.sources.planned_code import Origin
@@ -77,7 +83,8 @@ def apply(control: Control, documents: dict[str, Document]) -> None:
         recipe = recipe_reading.from_values(json.loads(json.dumps(document)), name)
         recipe = recipes.as_copy(control, recipe)
         embedded_recipes.check(control, [recipe])
-        recipes.apply(control, recipes.plan(control, recipe, origin=Origin.RECIPE))
+        planned = recipes.plan(control, recipe, origin=Origin.RECIPE)
+        recipes.apply(control, waiting_work.forced(control, planned))
 
 
 class Trial:

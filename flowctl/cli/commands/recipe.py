@@ -106,6 +106,12 @@ AllowOlder = Annotated[
     bool,
     typer.Option("--allow-older", help="Accept a git commit that is older than the live one."),
 ]
+Force = Annotated[
+    bool,
+    typer.Option(
+        "--force", help="Remove tasks and plugs even if work waits for them; it stays waiting."
+    ),
+]
 Strict = Annotated[
     bool,
     typer.Option(
@@ -163,6 +169,7 @@ def plan(
     exit_code: ExitCode = False,
     strict: Strict = False,
     allow_older: AllowOlder = False,
+    force: Force = False,
     canary: CanaryShare = None,
     against: Against = "",
     socket: NamedSockets = None,
@@ -182,7 +189,7 @@ def plan(
 
     parsed_recipes = _read_recipes(session, place, file, celery, django, variable)
     with session.control() as control:
-        request = release_checks.Request(canary=canary, allow_older=allow_older)
+        request = release_checks.Request(canary=canary, allow_older=allow_older, force=force)
         plans = release_checks.review(control, applying.plan(control, parsed_recipes), request)
         plans = release_checks.as_warnings(control, plans)
         plans = [recipes.with_affected(control, planned) for planned in plans]
@@ -201,7 +208,7 @@ def plan(
 
     if out:
         save(out, saved_plans.save(plans))
-        option = f" --canary {canary}" if canary else ""
+        option = (f" --canary {canary}" if canary else "") + (" --force" if force else "")
         print_message(session.flags, f"plan saved; to apply it: flowctl apply --plan {out}{option}")
 
     if failed := {comparison.conclusion.value for comparison in compared if not comparison.passed}:
@@ -315,16 +322,17 @@ def apply(
     decide_within: DecideWithin = "",
     strict: Strict = False,
     allow_older: AllowOlder = False,
+    force: Force = False,
     yes: Yes = False,
     wait: Wait = False,
     timeout: Timeout = "",
 ) -> None:
     """Deploy an app or recipes, each in one transaction.
 
-    Tasks and other objects that it no longer has are removed. On a terminal, the changes are shown
-    and confirmed first. Each change makes a new version: `flowctl versions` lists them,
-    with their git commits. A commit that is older than the live one, as from a late pipeline, is
-    refused unless it was stable before. A canary that still runs is replaced.
+    Tasks and other objects that it no longer has are removed, unless work still waits for them. On
+    a terminal, the changes are shown and confirmed first. Each change makes a new version: `flowctl
+    versions` lists them, with their git commits. A commit that is older than the live one, as from
+    a late pipeline, is refused unless it was stable before. A canary that still runs is replaced.
 
     The scheduler promotes or withdraws a canary by its failures and durations. --wait then ends
     with the verdict: exit code 0 if it is promoted, 11 if withdrawn, 12 if undecided, and 5 if a
@@ -333,7 +341,9 @@ def apply(
     session = session_of(ctx)
     limit = seconds(timeout)
     within = seconds(decide_within)
-    request = release_checks.Request(canary=canary, within=within, allow_older=allow_older)
+    request = release_checks.Request(
+        canary=canary, within=within, allow_older=allow_older, force=force
+    )
     if plan_file and (place or file or celery or django or variable):
         raise InvalidInput("give a recipe or --plan, not both")
     parsed_recipes = (

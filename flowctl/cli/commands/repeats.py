@@ -75,6 +75,7 @@ lazy from flowctl.services.calls import (
     failed_calls,
     failures,
     handled_failures,
+    left_calls,
     remedies,
     repeating,
     replays,
@@ -159,7 +160,9 @@ def ls(
     with session.control() as control:
         call_filter = replace(call_filter_of(control, since, "", tag, ran_by), limit=limit)
         choice = _limited_to(
-            control, processor, Choice(socket=socket, type=type_, filter=call_filter)
+            control,
+            processor,
+            Choice(socket=socket, type=type_, filter=call_filter, with_left=True),
         )
         pages = tables(
             failed_calls.failure_pages(control, choice),
@@ -229,7 +232,7 @@ def show(ctx: typer.Context, names: Names = None) -> None:
     if not names:
         raise InvalidInput("no call given", remedy="`flowctl errors` lists failed calls")
     with session.control() as control:
-        for call in failed_calls.failures(control, Choice(names=_call_ids(names))):
+        for call in failed_calls.failures(control, Choice(names=_call_ids(names), with_left=True)):
             show_sheet(kinds.sheet(control, "call", call.id), session.flags)
 
 
@@ -367,6 +370,8 @@ def _recorded(session: Session, control: Control, choice: Choice) -> list[Call]:
         return failed_calls.failures(control, choice)
 
     chosen, cuts = bounded(partial(_newest_failures, control, choice), _MAX_SELECTED)
+    if not chosen:  # `ls` may list calls that need another command
+        left_calls.refuse(_newest_failures(control, replace(choice, with_left=True), 1))
     if cuts:
         note = f"only {cuts[0].part} failures are selected; repeat the command for the others"
         print_message(session.flags, note)

@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from flowctl.cli.commands.recipe import Comment, carry_out, confirm, show_plans
+from flowctl.cli.commands.recipe import Comment, Force, carry_out, confirm, show_plans
 from flowctl.cli.frame.completion import complete_network, complete_version
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import is_whole, show_pages, show_table
@@ -18,7 +18,7 @@ from flowctl.output.render.basics.table import tables
 from flowctl.output.render.networks import versions as view
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.object_names import refuse_unknown
-lazy from flowctl.services.networks import recipes, restoring
+lazy from flowctl.services.networks import recipes, release_checks, restoring
 lazy from flowctl.services.networks import versions as service
 
 versions_app = command_app()
@@ -88,6 +88,7 @@ def restore(
         bool,
         typer.Option("--dry-run", help="Show what would be changed, without doing it."),
     ] = False,
+    force: Force = False,
     yes: Yes = False,
     wait: Wait = False,
     timeout: Timeout = "",
@@ -103,10 +104,11 @@ def restore(
     limit = seconds(timeout)
 
     with session.control() as control:
-        plans = [restoring.plan(control, version)]
+        plans = [restoring.plan(control, version, force=force)]
         if dry_run:
             show_plans(session, [recipes.with_affected(control, planned) for planned in plans])
             return
+        release_checks.enforce(control, plans[0])
         confirm(session, control, plans, f"Restore {version}?", yes=yes)
         acting = restoring.with_restore_comment(control, version, comment)
         carry_out(session, acting, plans, wait=wait, limit=limit, action="restore")

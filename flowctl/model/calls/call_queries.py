@@ -45,6 +45,8 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     """
     is_unretried: bool = False
     """Whether to omit the calls that were retried in their runs by new calls."""
+    is_left_behind: bool = False
+    """Whether to select only calls whose task or plug was removed, and that are no steps."""
     ascending: bool = False
     """Whether the oldest calls come first, unless `sort` is given."""
     sort: str = ""

@@ -27,7 +27,7 @@ from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-lazy from flowctl.services.calls import repeating
+lazy from flowctl.services.calls import left_calls, repeating
 lazy from flowctl.services.networks import sockets
 lazy from flowctl.services.queues import backlog, queues
 lazy from flowctl.services.records import call_pages, tags
@@ -45,6 +45,8 @@ class Choice(Struct, frozen=True, kw_only=True):
     filter: CallFilter = CallFilter()
     repeated: bool = False
     """Whether to include failures that were already retried in their run."""
+    with_left: bool = False
+    """Whether to include the calls of `left_calls.py`, which come first."""
 
 
 class ErrorCount(NamedTuple):
@@ -64,7 +66,7 @@ def failures(control: Control, which: Choice) -> list[Call]:
         Refused: a call that was named did not fail.
     """
     if which.names:
-        return [_require_failed(control, name) for name in which.names]
+        return [_require_failed(control, name, with_left=which.with_left) for name in which.names]
     limit = which.filter.limit
     failed: list[Call] = []
     for page in failure_pages(control, which):
@@ -76,13 +78,19 @@ def failures(control: Control, which: Choice) -> list[Call]:
 
 def failure_pages(control: Control, which: Choice) -> Iterator[list[Call]]:
     """Yield all failed calls of a selection without IDs in pages, newest first."""
-    for page in call_pages.pages(control, _call_filter(control, which)):
-        yield [call for call in page if which.type in ("", _failure_type(call))]
+    for call_filter in _call_filters(control, which):
+        for page in call_pages.pages(control, call_filter):
+            if page or not call_filter.is_left_behind:
+                yield [call for call in page if which.type in ("", _failure_type(call))]
 
 
 def count_by_error(control: Control, which: Choice) -> list[ErrorCount]:
     """Count the failures of each socket and exception, the newest first."""
-    counts = control.store.failure_groups.count(_call_filter(control, which))
+    counts = {
+        call_id: numbers
+        for call_filter in _call_filters(control, which)
+        for call_id, numbers in control.store.failure_groups.count(call_filter).items()
+    }
     newest = {call.id: call for call in control.store.traffic.calls.find(list(counts))}
     return [
         ErrorCount(newest[call_id], *numbers)
@@ -91,9 +99,9 @@ def count_by_error(control: Control, which: Choice) -> list[ErrorCount]:
     ]
 
 
-def _call_filter(control: Control, which: Choice) -> CallFilter:
+def _call_filters(control: Control, which: Choice) -> list[CallFilter]:
     which = _with_full_name(control, which)
-    return structs.replace(
+    of_failures = structs.replace(
         which.filter,
         network=which.filter.network or scope(control),
         processor=which.processor,
@@ -102,6 +110,8 @@ def _call_filter(control: Control, which: Choice) -> CallFilter:
         text=which.type,
         is_unretried=not which.repeated,
     )
+    left = left_calls.filters(control, of_failures) if which.with_left else []
+    return [*left, of_failures]
 
 
 def _with_full_name(control: Control, which: Choice) -> Choice:
@@ -176,10 +186,12 @@ def _failure_type(call: Call) -> str:
     return call.failure.type if call.failure else ""
 
 
-def _require_failed(control: Control, name: str) -> Call:
+def _require_failed(control: Control, name: str, *, with_left: bool) -> Call:
     call = control.store.traffic.calls.get(name)
-    if call.status is CallStatus.FAILED:
+    if call.status is CallStatus.FAILED or (with_left and left_calls.is_left(call)):
         return call
+
+    left_calls.refuse([call])
     state = control.store.traffic.runs.state(call.run_id)
     remedy = f"flowctl replay {call.id} runs it again as a new run"
     if call.canvas:  # the replay of a step lacks the later steps

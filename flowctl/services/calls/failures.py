@@ -42,7 +42,8 @@ ErrorKind = tuple[str, SocketName, str]
 def groups(control: Control, network: str = "", within: CallFilter = _ANY) -> list[FailureGroup]:
     """Return the failures of a network, or of all, the newest first; `letters` None is unknown."""
     chosen = scope(control, network)
-    summed = _by_kind(control, failed_calls.Choice(filter=replace(within, network=chosen)))
+    which = failed_calls.Choice(filter=replace(within, network=chosen), with_left=True)
+    summed = _by_kind(control, which)
     letters = _letters(control, chosen)
     shown = [_group(count, letters) for count in summed.values()]
     shown_sockets = {(group.network, group.socket) for group in shown}
@@ -129,7 +130,9 @@ def of_group(
     Those that ran again are left out, unless `repeated` is set.
     """
     call_filter = replace(within, network=network, limit=ALL)
-    which = failed_calls.Choice(socket=socket, type=kind, filter=call_filter, repeated=repeated)
+    which = failed_calls.Choice(
+        socket=socket, type=kind, filter=call_filter, repeated=repeated, with_left=True
+    )
     return failed_calls.failures(control, which)
 
 

@@ -40,6 +40,7 @@ from flowctl.services.control import Control
 from flowctl.services.queues.letter_origins import origin_finder
 lazy from flowctl.services.calls import (
     earlier_replays,
+    left_calls,
     letter_lookup,
     publishing,
     repeating,
@@ -75,6 +76,7 @@ def retry(
             call was retried already, or is a report that has no failed step or is `edited`.
         TimedOut: the dead letter of a call has not reached its queue.
     """
+    left_calls.refuse(calls)
     if named:
         retry_checks.refuse_named(control, calls, is_edited=edited is not None)
 

@@ -34,7 +34,7 @@ lazy from flowctl.services.cluster import health
 lazy from flowctl.services.daemons import local_daemons
 lazy from flowctl.services.local import private_instances, run_recipe
 lazy from flowctl.services.logs import logs
-lazy from flowctl.services.networks import applying, embedded_recipes, recipes
+lazy from flowctl.services.networks import applying, embedded_recipes, recipes, waiting_work
 
 _PAUSE, _LONGEST_PAUSE = 0.1, 0.5
 """Seconds between two looks at the files; large projects get the longer one."""
@@ -284,6 +284,8 @@ class Watcher:
             self._renew_secrets(recipe.spec)
 
         plans = applying.plan(control, [run_recipe.prepare(control, recipe)])
+        # A saved file must always take effect; `flowctl errors` lists the calls that it leaves.
+        plans = [waiting_work.forced(control, planned) for planned in plans]
         warnings = [*plans[0].warnings, *self._secret_warnings(recipe.spec)]
         for warning in warnings:
             if warning not in self._warnings:

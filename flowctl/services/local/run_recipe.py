@@ -161,9 +161,8 @@ def apply(control: Control, recipe: recipe_reading.Recipe, origin: Origin = Orig
     """Apply a recipe to a private instance, which shows no warnings of plans; see `prepare`."""
     # An edit would start the schedules of a copy.
     origin = Origin.RECIPE if control.environment else origin
-    recipes.apply(
-        control, recipes.plan(control, prepare(control, recipe), origin=origin, warns=False)
-    )
+    planned = recipes.plan(control, prepare(control, recipe), origin=origin, warns=False)
+    recipes.apply(control, structs.replace(planned, is_forced=True))
 
 
 def prepare(control: Control, recipe: recipe_reading.Recipe) -> recipe_reading.Recipe:

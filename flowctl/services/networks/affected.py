@@ -35,23 +35,20 @@ from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import moves, renames
 from flowctl.services.control import Control
 lazy from flowctl.planning import socket_state
-lazy from flowctl.services.networks import affected_schedules
-lazy from flowctl.services.queues import backlog, needed_steps, outdated_queues
+lazy from flowctl.services.queues import backlog, outdated_queues
+
+
+def unconsumed_queues(control: Control, changes: Changes, target: NetworkSpec) -> list[QueueName]:
+    """Return the `abandoned_queues`, also in the copies of other networks."""
+    return abandoned_queues(_with_copies(control, changes), target)
 
 
 def count_left_behind(
     control: Control, changes: Changes, target: NetworkSpec
 ) -> dict[QueueName, int]:
     """Return the number of messages in each queue that has no consumer after these changes."""
-    names = abandoned_queues(_with_copies(control, changes), target)
+    names = unconsumed_queues(control, changes, target)
     return backlog.count_left_by_removal(control, names) if names else {}
-
-
-def step_warnings(control: Control, changes: Changes, target: NetworkSpec) -> list[str]:
-    """Return a warning for each removed socket that open compositions or canvases still need."""
-    if not (changes.of("socket", "remove") or changes.of("processor", "remove")):
-        return []
-    return needed_steps.warnings(control, abandoned_queues(_with_copies(control, changes), target))
 
 
 def rule_warnings(control: Control, changes: Changes) -> Iterator[str]:
@@ -59,7 +56,6 @@ def rule_warnings(control: Control, changes: Changes) -> Iterator[str]:
     yield from _join_warnings(control, changes)
     yield from _pause_warnings(control, changes)
     yield from _queue_limit_warnings(control, changes)
-    yield from affected_schedules.stranding_warnings(control, changes)
     with suppress(BrokerUnavailable):
         yield from _priority_warnings(control, changes)
 

@@ -1,14 +1,14 @@
-"""Warns of a change that strands run-time schedules, or after which their arguments do not fit."""
+"""Finds the run-time schedules that a change strands, or whose arguments no longer fit."""
 
 from collections.abc import Iterator, Sequence
 
 from flowctl.base.text.formatting import one_line, plural, printable
 from flowctl.errors import StateDenied
-from flowctl.model.addresses import QueueName, SocketName, address_of, socket_of
+from flowctl.model.addresses import QueueName, SocketName, socket_of
 from flowctl.model.calls.canvas import Step
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.networks.flow import Argument
-from flowctl.model.networks.stored_schedules import ALL_KEYS, ScheduleFilter
+from flowctl.model.networks.stored_schedules import ScheduleFilter
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
@@ -19,20 +19,16 @@ _REASON = 200
 """Characters of the example in a warning."""
 
 
-def stranding_warnings(control: Control, changes: Changes) -> Iterator[str]:
-    """Yield a warning for each removed socket that has run-time schedules."""
+def stranded_by(control: Control, changes: Changes) -> Iterator[tuple[QueueName, str]]:
+    """Yield the queue of each removed socket that has run-time schedules, with a sentence."""
     removed = {change.name for change in changes.of("socket", "remove")} - moves(changes).keys()
     if not removed:
         return
     for queue in control.store.schedules.sockets(changes.network):
         if (name := socket_of(queue)) in removed:
             count = control.store.schedules.count(ScheduleFilter(socket=queue))
-            yield (
-                f"{name} has {plural(count, 'run-time schedule')}, which will be stranded: none"
-                " fires until a task has that name again. If you have renamed the function, keep"
-                f' the name with @app.task(name="{name.partition(".")[2]}"). To delete them:'
-                f" flowctl schedule rm '{address_of(changes.network, name)}:{ALL_KEYS}'"
-            )
+            verb = "calls" if count == 1 else "call"
+            yield queue, f"{plural(count, 'run-time schedule')} {verb} {name}"
 
 
 def deletion_warnings(control: Control, network: str) -> Iterator[str]:

@@ -25,8 +25,7 @@ from flowctl.services.networks.plans import Plan
 from flowctl.services.sources.planned_code import Origin
 lazy from flowctl.recipe.load import validate as validation
 lazy from flowctl.recipe.load.validate_edit import validate_edit
-lazy from flowctl.services.networks import affected, recipe_reading, recipes
-lazy from flowctl.services.queues import needed_steps
+lazy from flowctl.services.networks import recipe_reading, recipes
 
 Edit = Callable[[NetworkSpec], NetworkSpec]
 
@@ -107,10 +106,7 @@ def carry_out(control: Control, planned: Plan, *, force: bool = False) -> Plan:
             else f"empty the queue first: flowctl queue purge {next(iter(planned.waiting))}"
         )
         raise Refused(f"{waiting_text(total)} in {', '.join(planned.waiting)}", remedy=remedy)
-    if _verb(planned) == "delete" and not force:
-        abandoned = affected.abandoned_queues(planned.changes, planned.recipe.spec)
-        needed_steps.refuse(control, abandoned, "add --force")
-    recipes.apply(control, planned, _verb(planned))
+    recipes.apply(control, replace(planned, is_forced=force), _verb(planned))
     return planned
 
 

@@ -38,7 +38,6 @@ lazy from flowctl.services.access import former_rights
 lazy from flowctl.services.cluster import extensions
 lazy from flowctl.services.networks import (
     affected,
-    affected_schedules,
     comments,
     environment_plans,
     operating_state,
@@ -46,6 +45,7 @@ lazy from flowctl.services.networks import (
     release_checks,
     renamed_queues,
     rollout_ends,
+    waiting_work,
 )
 lazy from flowctl.services.sources import env_files
 lazy from flowctl.services.sources.applications import Discovery
@@ -142,11 +142,7 @@ def _replacing(control: Control, planned: Plan, running: Rollout) -> Plan:
         planned,
         replaces=running,
         waiting=planned.waiting | affected.count_left_behind(control, removals, spec),
-        warnings=(
-            *planned.warnings,
-            *affected.step_warnings(control, removals, spec),
-            *affected_schedules.stranding_warnings(control, removals),
-        ),
+        warnings=(*planned.warnings, *waiting_work.warnings(control, planned, removals)),
     )
 
 

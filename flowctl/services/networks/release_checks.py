@@ -50,6 +50,7 @@ lazy from flowctl.services.networks import (
     recipe_reading,
     refused_processors,
     renamed_queues,
+    waiting_work,
     webhook_addresses,
     withdrawn_code,
 )
@@ -63,6 +64,8 @@ class Request(Struct, frozen=True, kw_only=True):
     """A share such as `10%`, or `0`; None for that of the recipe."""
     within: float = 0.0
     allow_older: bool = False
+    force: bool = False
+    """Whether it may remove sockets and plugs for which work still waits."""
     was_overtaken: bool = False
     """Whether another commit has come between an earlier plan and its transaction."""
 
@@ -122,7 +125,6 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
     ),
     # What becomes of waiting work.
     Warns(lambda control, plan: affected.rule_warnings(control, plan.changes)),
-    Warns(lambda control, plan: affected.step_warnings(control, plan.changes, plan.recipe.spec)),
     Warns(
         lambda control, plan: affected.socket_pause_notes(control, plan.changes, plan.recipe.spec)
     ),
@@ -187,12 +189,18 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
     ),
     OfRelease(lambda _control, plans, _request: [_without_users(plan, plans) for plan in plans]),
     OfRelease(lambda control, plans, _request: capacity_notices.review(control, plans)),
+    OfRelease(
+        lambda control, plans, request: [
+            waiting_work.forced(control, plan) if request.force else plan for plan in plans
+        ]
+    ),
     # What the transaction does not check itself.
     Refuses(lambda control, plan: plan_rights.check_network(control, plan)),
     Refuses(lambda control, plan: environment_plans.check(control, plan.recipe, plan.changes)),
     Refuses(lambda control, plan: plan_rights.check_links(control, plan.changes)),
     Refuses(lambda control, plan: pinned_containers.check_engines(control, plan.recipe.spec)),
     Refuses(lambda control, plan: foreign_queues.check(control, plan.changes)),
+    Refuses(lambda control, plan: waiting_work.check(control, plan)),
     # What is left to do.
     Notes(lambda _control, plan: applied_notes.of_waiting_messages(plan)),
     Notes(lambda control, plan: environment_plans.notes(control, plan.recipe, plan.changes)),
@@ -260,7 +268,9 @@ def _with_refusals(control: Control, planned: Plan, together: Collection[str]) -
     if not planned.has_effect:
         return planned
 
-    steps = [partial(check.run, control, planned) for check in _checks(Refuses)]
+    steps: list[Callable[[], object]] = [
+        partial(check.run, control, planned) for check in _checks(Refuses)
+    ]
     for step in (*steps, *_steps_of_transaction(control, planned, together)):
         try:
             step()
@@ -271,7 +281,7 @@ def _with_refusals(control: Control, planned: Plan, together: Collection[str]) -
 
 def _steps_of_transaction(
     control: Control, planned: Plan, together: Collection[str]
-) -> Iterator[Callable[[], None]]:
+) -> Iterator[Callable[[], object]]:
     """Yield the checks that the transaction of a plan will make, in a form that writes nothing."""
     changes = planned.changes
     others = {*together} - {changes.network}

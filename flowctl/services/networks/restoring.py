@@ -8,11 +8,13 @@ from flowctl.services.networks import versions
 from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.versions import VersionAddress, require_existing, versioned_address
 from flowctl.services.sources.planned_code import Origin
-lazy from flowctl.services.networks import applying, network_edits, stable_versions
+lazy from flowctl.services.networks import applying, network_edits, stable_versions, waiting_work
 
 
-def plan(control: Control, text: str) -> Plan:
+def plan(control: Control, text: str, *, force: bool = False) -> Plan:
     """Plan to make a version of a network, or of one processor, the present one.
+
+    With `force`, it may remove sockets and plugs for which work still waits.
 
     Raises:
         NotFound: there is no such version, or it has expired.
@@ -32,6 +34,8 @@ def plan(control: Control, text: str) -> Plan:
     )
     recipe = structs.replace(planned.recipe, checkout=_restored_checkout(control, version_address))
     planned = structs.replace(planned, recipe=recipe)
+    if force:
+        planned = waiting_work.forced(control, planned)
 
     if rollout := stable_versions.rollout_of(control, target.name, version_address.number or 0):
         text = f"{version_address} has the code of canary {rollout.name}, which was not promoted"

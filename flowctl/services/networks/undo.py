@@ -55,7 +55,7 @@ lazy from flowctl.services.networks import (
     rollout_ends,
     stable_versions,
 )
-lazy from flowctl.services.queues import backlog, needed_steps, queues, trash
+lazy from flowctl.services.queues import backlog, queues, trash
 
 _RECENT = 500
 _OPERATED = frozenset({"requested", "gate", "pause", "serving", "lock"})
@@ -433,8 +433,8 @@ def _reverse_network_change(control: Control, entry: Entry, *, is_redo: bool, fo
     # The revision first: if the network changes in between, it is read again.
     revision = control.store.revision()
     planned = _plan(control, entry, is_redo=is_redo)
-    release_checks.enforce(control, _as_plan(control, planned))
     _refuse_invalid(control, entry, planned, verb=verb, force=force)
+    release_checks.enforce(control, _as_plan(control, planned, force=force))
 
     def work() -> tuple[None, Entry]:
         _refuse_concurrent(control, entry)
@@ -454,15 +454,16 @@ def _reverse_network_change(control: Control, entry: Entry, *, is_redo: bool, fo
     renamed_queues.follow_changes(control, planned.changes)
 
 
-def _as_plan(control: Control, planned: _UndoPlan) -> Plan:
+def _as_plan(control: Control, planned: _UndoPlan, *, force: bool) -> Plan:
     """Return an undo or a redo in the form that the checks take."""
     environment = environment_plans.of_name(control, planned.spec.name)
     return Plan(
         recipe=Recipe(spec=planned.spec, source="", environment=environment),
         revision=None,
         changes=planned.changes,
-        waiting={},
+        waiting={},  # `_refuse_invalid` counts them, with the dead letters
         origin=Origin.VERSION,
+        is_forced=force,
         is_reversal=True,
         stable=planned.present.spec if planned.present else None,
     )
@@ -530,7 +531,6 @@ def _refuse_invalid(
         remedy = f"to leave them in their queues: flowctl {verb} {entry.id} --force"
         waiting = backlog.count_left_by_removal(control, gone)
         refuse_while_waiting(waiting, entry.network, remedy)
-        needed_steps.refuse(control, gone, f"flowctl {verb} {entry.id} --force")
 
 
 def _carry_out(control: Control, planned: _UndoPlan, as_of: datetime) -> None:

@@ -6,7 +6,7 @@ from contextlib import suppress
 from functools import cache
 
 from flowctl.base.text.formatting import first_of, plural
-from flowctl.errors import Refused, StateDenied
+from flowctl.errors import StateDenied
 from flowctl.model.addresses import QueueName, socket_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
@@ -42,29 +42,6 @@ def sentence(queue: QueueName, runs: Sequence[str]) -> str:
         f"{plural(len(runs), 'open run')} still {verb} {socket_of(queue)}"
         f" for a composition: {first_of([run[:12] for run in runs])}"
     )
-
-
-def warnings(control: Control, queues: Sequence[QueueName]) -> list[str]:
-    """Return a warning for each of these queues that loses its consumer while open runs need it."""
-    return [
-        f"{sentence(queue, runs)}; without the task, such a run stops there. "
-        "Keep the task until these runs"
-        f" have ended, or continue those that have stopped with `flowctl queue move {queue} TASK`"
-        for queue, runs in runs_by_queue(control, queues).items()
-    ]
-
-
-def refuse(control: Control, queues: Sequence[QueueName], forced: str) -> None:
-    """Refuse to remove the consumers of queues that open runs need.
-
-    `forced` is how to do it anyway.
-
-    Raises:
-        Refused: a run needs one.
-    """
-    for queue, runs in runs_by_queue(control, queues).items():
-        remedy = f"wait until these runs have ended, or let them stop there: {forced}"
-        raise Refused(sentence(queue, runs), remedy=remedy)
 
 
 def _canvases_naming(

@@ -54,6 +54,14 @@ def rows(control: Control, network: str, known: Collection[QueueName]) -> list[Q
     return [row for row in unknown if replaced_queue(row.name) not in known]
 
 
+def may_exist(control: Control, network: str) -> bool:
+    """Return whether a network, or any, may have such queues; the broker is not asked."""
+    return any(
+        control.store.events.list(kind=kind, action=action, network=network, limit=1)
+        for kind, action in _REMOVAL_EVENTS
+    )
+
+
 def record(control: Control, queues: Iterable[QueueName]) -> None:
     """Record that these queues have no consumer."""
     now = control.clock.now()

@@ -11,6 +11,7 @@ from peewee import SQL, Case, fn
 
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.messages import REMOVED
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.db.caught_calls import has_caught_failure
 from flowctl.state.db.database import Database
@@ -19,6 +20,7 @@ from flowctl.state.db.traffic_tables import (
     FAILS_WITH_STEP,
     HAS_EXPECTED_FAILURE,
     IS_UNFINISHED,
+    IS_UNRUN,
     CallRow,
     SettlementRow,
 )
@@ -59,6 +61,9 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
         where.append(_mentions(call_filter.text))
     if call_filter.is_unretried:
         where.append(~_is_retried())
+    if call_filter.is_left_behind:
+        # The composition of a step fails or stays open, which shows already.
+        where += [SQL(IS_UNRUN), CallRow.error.startswith(f"{REMOVED}:"), CallRow.canvas == ""]
     if call_filter.ids is not None:
         where.append(among(database, CallRow.id, call_filter.ids))
 
@@ -75,6 +80,10 @@ def _names_and_statuses(call_filter: CallFilter, network: str) -> list[Any]:
     if statuses == (CallStatus.FAILED,):
         return _failures(call_filter, network, is_narrow=is_narrow)
     socket = call_filter.socket
+    if call_filter.is_left_behind:  # the index of statuses is the smallest
+        where = _unindexed(CallRow.network, network) + _unindexed(CallRow.socket, socket)
+        return where + _unindexed(CallRow.processor, call_filter.processor) + _statuses(statuses)
+
     where = within(CallRow, network=network, processor=call_filter.processor, socket=socket)
     if socket and not is_narrow and (not statuses or CallStatus.FINISHED in statuses):
         where.append(SQL("socket <> ''"))  # the condition of `call_socket`

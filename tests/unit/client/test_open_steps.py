@@ -11,7 +11,7 @@ from flowctl.model.states import Desired
 from flowctl.output.render.calls.traces import trace_text
 from flowctl.services.calls import calls, replays, retrying
 from flowctl.services.cluster import socket_pauses
-from flowctl.services.networks import network_edits
+from flowctl.services.networks import network_edits, waiting_work
 from flowctl.services.queues import queues, unrun_calls
 from flowctl.services.runs import found_runs, removed_failures, run_cancellations
 from flowctl.services.waits import waits
@@ -32,7 +32,8 @@ def removal(flow, socket):
 
 
 def step_warnings(flow, socket):
-    return [text for text in removal(flow, socket).warnings if "open run" in text]
+    planned = waiting_work.forced(flow._control, removal(flow, socket))
+    return [text for text in planned.warnings if "open run" in text]
 
 
 def request(flow, socket, state, network="shop"):
@@ -54,7 +55,7 @@ def places(flow):
 def test_a_plan_names_the_runs_that_still_need_a_removed_socket(flow, shop):
     handle = shop.checkout.send(shop.Order(7, ["samovar"]))
     (warning,) = step_warnings(flow, "bank.charge")
-    assert warning.startswith("1 open run still needs bank.charge")
+    assert "1 open run still needs bank.charge" in warning
     assert handle.id[:12] in warning
     assert step_warnings(flow, "tasks.checkout")  # its result goes over its plugs
     assert not step_warnings(flow, "tasks.price")  # these steps have ended

@@ -9,16 +9,17 @@ import pytest
 
 from flowctl.broker.base import QueueSpec
 from flowctl.client import Flow
+from flowctl.model.networks.flow import SocketSpec
 from flowctl.recipe.editing import draft as drafted
 from flowctl.services.editing import drafts
-from flowctl.services.networks import recipe_reading, recipes
+from flowctl.services.networks import network_edits, recipe_reading, recipes
 from flowctl.tui.app import CockpitOptions
 from tests.support import screen, stores
 from tests.support.command import Command
 from tests.support.editors import save_in_editor
 from tests.support.screen import Home, Screen
 
-QUEUE = "shop.parse.do-store.do"
+QUEUE = "shop.parse.old.dead"
 RECIPE = """\
 version: 1
 network: shop
@@ -31,13 +32,15 @@ processors:
     concurrency: 3
     sockets: {do: do}
 """
-"""It removes a plug with a waiting message, and imports a package that it does not require."""
+"""It removes a socket with a dead letter, and imports a package that it does not require."""
 
 
 @pytest.fixture
 def home(tmp_path: Path) -> Iterator[Home]:
     with screen.home(tmp_path / "home") as home:
         home.apply(screen.shop(("parse", "store")))
+        old = network_edits.with_socket("parse", SocketSpec(name="old", task="do"))
+        network_edits.carry_out(home.control, network_edits.edit(home.control, "shop", old))
         home.control.broker.declare([QueueSpec(name=QUEUE)])
         home.control.broker.publish([stores.outgoing("a", QUEUE)])
         yield home

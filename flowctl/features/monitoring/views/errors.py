@@ -35,7 +35,13 @@ from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.views.calls import retry_all
 lazy from flowctl.output.render.calls import failed_call
-lazy from flowctl.services.calls import activity, earlier_replays, failures, handled_failures
+lazy from flowctl.services.calls import (
+    activity,
+    earlier_replays,
+    failures,
+    handled_failures,
+    left_calls,
+)
 lazy from flowctl.services.networks import task_names
 lazy from flowctl.services.queues import queues
 lazy from flowctl.services.records import tags
@@ -105,6 +111,7 @@ def _delete_group(control: Control, target: Target, _argument: str) -> str:
         dead = queues.find(control, address_of(target.network, socket), dead=True)
         return f"{dead}: {plural(queues.purge(control, dead), 'message')} moved to the trash"
     failed = _calls_of(control, target, repeated=True)
+    left_calls.refuse(failed)
     return f"{target.name}: {plural(removed_failures.remove(control, failed), 'failure')} deleted"
 
 
