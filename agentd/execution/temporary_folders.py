@@ -9,7 +9,7 @@ import logging
 import os
 import subprocess
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -95,7 +95,21 @@ def register_place(
 
 def clean_up_after_worker(scratch: Path, token: str) -> None:
     """Clean the folders of all executors of a worker; its processes must have ended."""
-    for record in scratch.glob(f"{_RECORD}*"):
+    for place in _places(scratch.glob(f"{_RECORD}*")):
+        place.clean_up(temporary_cleanup.folder_prefix(token))
+
+
+def delete_expired(agent_folder: Path) -> None:
+    """Delete what killed calls may have left long ago, in the places of an agent's workers."""
+    for place in _places(agent_folder.glob(f"*.scratch/{_RECORD}*")):
+        place.clean_up("")
+
+
+def _places(records: Iterable[Path]) -> list[TemporaryPlace]:
+    places = []
+    for record in records:
         with suppress(OSError, msgspec.MsgspecError):
             place = decoding.decode(record.read_bytes(), TemporaryPlace)
-            place.clean_up(temporary_cleanup.folder_prefix(token))
+            if place not in places:
+                places.append(place)
+    return places

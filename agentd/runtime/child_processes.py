@@ -67,11 +67,6 @@ def prepare(variables: dict[str, str], *, has_django: bool) -> object:
         os.environ.clear()
         os.environ.update(variables)
 
-    # The folder that programs get is private, but a task looks for the files of its pool.
-    os.environ.pop("TMPDIR", None)
-    if "TMPDIR" in variables:
-        os.environ["TMPDIR"] = variables["TMPDIR"]
-
     # A pool kills its processes, and with them what they have not written yet.
     if sys.__stdout__:
         sys.__stdout__.reconfigure(line_buffering=True)

@@ -148,8 +148,7 @@ def serve(wire: Wire) -> int:
         wire.send(BROKEN, encode(failure_of(error)))
         return 3
     if parent := frame[1].get("temporary"):
-        keeps_tmpdir = frame[1].get("keeps_tmpdir", False)
-        temporary_files.install(parent, os.environ[TOKEN_VARIABLE], keeps_tmpdir=keeps_tmpdir)
+        temporary_files.install(parent, os.environ[TOKEN_VARIABLE])
     console.capture.finish()
     wire.send(READY, encode(_ready_head(source, tasks)))
     origins.follow_threads()

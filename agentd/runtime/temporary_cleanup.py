@@ -3,29 +3,42 @@
 `temporary_files.py` writes what this reads. Tasks can write there too, so this must run as the
 user of the executor. It imports nothing from its folder.
 
-The folder of an executor has two files, whose entries end with a zero byte:
+The folder of an executor has these files; entries end with a zero byte:
 
-    KEPT      the names in the folder that calls have left which were not killed
+    BEGUN     the time at which the running call began, or zero
     JOURNAL   CREATED or SENT and a path; an empty entry marks the end of a call
+    SUSPECTS  after a kill: that time, then the other paths that have changed during the call
+
+What `tempfile` has created for the killed call is deleted at once. A suspect may belong to anyone
+who shares the temporary folder, so it is deleted only after nobody has used it for ten days.
 """
 
 from __future__ import annotations
 
 import os
 import stat
+import struct
 import sys
 from bisect import bisect_left
 from contextlib import suppress
 from functools import cache
+from time import time  # noqa: TID251 - the times of files
 
-KEPT = ".flowctl-kept"
+BEGUN = ".flowctl-begun"
 JOURNAL = ".flowctl-journal"
+SUSPECTS = ".flowctl-suspects"
+TIME = struct.Struct("d")
+NO_CALL = TIME.pack(0)
+UNUSED_SECONDS = 10 * 24 * 3600.0
+"""The age at which systemd deletes any file in /tmp, so that no program can rely on more."""
 CREATED = "+"
 """The call has created this path through `tempfile`."""
 SENT = ">"
 """The call has sent this text to another call, which may need the file at its beginning."""
 _PREFIX = "flow-"
 _NAME_LENGTH = len(_PREFIX) + 14
+_CLOCK_STEP = 0.02
+"""Seconds by which the times of files may lag behind the clock."""
 
 
 def folder_prefix(worker_token: str) -> str:
@@ -34,22 +47,24 @@ def folder_prefix(worker_token: str) -> str:
 
 
 def folder_name(token: str) -> str:
-    """Return the name of the folder of an executor; it is short, as paths of sockets must be."""
+    """Return the name of the folder of an executor."""
     return folder_prefix(token) + token[-6:]
 
 
 def clean_up(parent: str, name: str) -> None:
-    """Clean the folder `name` of an ended executor, or all whose names begin with a prefix."""
-    is_prefix = len(name) < _NAME_LENGTH
-    folders = _folders(parent, name) if is_prefix else [os.path.join(parent, name)]
-    for folder in filter(_is_own_folder, folders):
-        _clean(folder)
+    """Clean the folder `name` of an ended executor, or all whose names begin with a prefix.
 
-    # A folder stays while it has files for later steps, which may have deleted them by now.
-    if is_prefix or any(map(_is_own_folder, folders)):
-        for folder in filter(_is_own_folder, _folders(parent, _PREFIX)):
-            with suppress(OSError):
-                os.rmdir(folder)
+    An empty name selects none. In any case, delete the suspects that have expired.
+    """
+    for folder in filter(_is_own_folder, _folders(parent, _PREFIX)):
+        # Without its files, nothing shows what may be deleted.
+        with suppress(OSError, struct.error):
+            if name and os.path.basename(folder).startswith(name):
+                _clean(folder)
+        with suppress(OSError, struct.error):
+            _delete_expired(folder)
+        with suppress(OSError):
+            os.rmdir(folder)
 
 
 def _folders(parent: str, prefix: str) -> list[str]:
@@ -75,25 +90,76 @@ def _is_own_folder(path: str) -> bool:
 
 
 def _clean(folder: str) -> None:
-    # Without both files, nothing shows which files must stay.
-    with suppress(OSError):
-        for path in _leftovers(folder):
-            _remove(path)
-
-    for name in (KEPT, JOURNAL):
-        _remove(os.path.join(folder, name))
-    with suppress(OSError):
-        os.rmdir(folder)
-
-
-def _leftovers(folder: str) -> list[str]:
-    """Return what the last call has created and not sent to others, unless it has ended."""
-    kept = {KEPT, JOURNAL, *_read(folder, KEPT).split("\0")}
-    entries = _read(folder, JOURNAL).rpartition("\0\0")[2].split("\0")[:-1]
+    """Delete what the last call has created and not sent to others, unless it has ended."""
+    try:
+        entries = os.fsdecode(_read(folder, JOURNAL)).rpartition("\0\0")[2].split("\0")[:-1]
+        (began,) = TIME.unpack(_read(folder, BEGUN) or NO_CALL)
+    finally:
+        for name in (JOURNAL, BEGUN):
+            _remove(os.path.join(folder, name))
 
     created = [entry[1:] for entry in entries if entry.startswith(CREATED)]
-    created += [os.path.join(folder, name) for name in os.listdir(folder) if name not in kept]
-    return _not_sent(created, [entry[1:] for entry in entries if entry.startswith(SENT)])
+    sent = [entry[1:] for entry in entries if entry.startswith(SENT)]
+    for path in _not_sent(created, sent):
+        _remove(path)
+
+    if began and (suspects := _not_sent(_changed_since(os.path.dirname(folder), began), sent)):
+        with open(os.path.join(folder, SUSPECTS), "xb") as file:
+            file.write(TIME.pack(began) + os.fsencode("\0".join(suspects)))
+
+
+def _changed_since(parent: str, began: float) -> list[str]:
+    """Return the entries of this user that have changed since a time, except executors' folders."""
+    changed = []
+    for entry in os.scandir(parent):
+        with suppress(OSError):
+            status = entry.stat(follow_symlinks=False)
+            if status.st_uid == os.geteuid() and status.st_ctime >= began - _CLOCK_STEP:
+                changed.append(entry.path)
+    return sorted(set(changed) - set(_folders(parent, _PREFIX)))
+
+
+def _delete_expired(folder: str) -> None:
+    record = os.path.join(folder, SUSPECTS)
+    killed = os.lstat(record).st_mtime
+    if time() - killed < UNUSED_SECONDS:
+        return
+
+    content = _read(folder, SUSPECTS)
+    (began,) = TIME.unpack_from(content)
+    for path in os.fsdecode(content[TIME.size :]).split("\0"):
+        with suppress(OSError):
+            if _was_used_only_between(path, began - _CLOCK_STEP, killed):
+                _remove(path)
+    _remove(record)
+
+
+def _was_used_only_between(path: str, first: float, last: float) -> bool:
+    """Return whether all at a path was written between two times, and was not used afterwards.
+
+    Raises:
+        OSError: a file is locked, or cannot be read.
+    """
+    import fcntl
+
+    paths = [path]
+    for inner in paths:  # grows during the iteration
+        status = os.lstat(inner)
+        is_folder, is_file = stat.S_ISDIR(status.st_mode), stat.S_ISREG(status.st_mode)
+        # The use of a socket or pipe leaves no time, and a mere listing sets that of a folder.
+        if not (is_folder or is_file or stat.S_ISLNK(status.st_mode)):
+            return False
+        if not first <= status.st_ctime <= last or (is_file and status.st_atime > last):
+            return False
+        if os.path.ismount(inner):
+            return False
+
+        if is_folder:
+            paths += [os.path.join(inner, name) for name in os.listdir(inner)]
+        elif is_file:
+            with open(inner, "rb") as file:
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    return True
 
 
 def _not_sent(paths: list[str], texts: list[str]) -> list[str]:
@@ -128,10 +194,10 @@ def _ends_path(rest: str) -> bool:
     return not (first.isalnum() or first in ("_", "-"))
 
 
-def _read(folder: str, name: str) -> str:
+def _read(folder: str, name: str) -> bytes:
     descriptor = os.open(os.path.join(folder, name), os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     with open(descriptor, "rb") as file:
-        return os.fsdecode(file.read() or b"")
+        return file.read() or b""
 
 
 def _remove(path: str) -> None:

@@ -1,14 +1,13 @@
 """Records which temporary files belong to the running call, for the case that it is killed.
 
 The record is on disk before the file is, and `temporary_cleanup.py` reads it after the end of the
-executor. It is in a private folder of the executor, and covers two kinds of files:
+executor. It is in a private folder of the executor, and has two parts:
 
-- What `tempfile` creates stays in the usual place, and is written to a journal.
-- Programs and C libraries get the private folder as their TMPDIR, unless the recipe sets that
-  variable or their command mentions it: then the task may look for their files in the usual place.
+- What `tempfile` creates is written to a journal.
+- The time at which the call began stands for all other files, such as those of programs.
 
-`tempfile.gettempdir()` and `os.environ` do not change, and a name that Python code chooses itself
-is not recorded: other executors may share such a file, as a cache, a lock or the input of a step.
+Nothing changes the temporary folder itself: tasks, their pools and their programs share it with all
+other executors, and find each other's locks, caches and inputs there.
 """
 
 from __future__ import annotations
@@ -22,15 +21,13 @@ from time import time  # noqa: TID251 - the times of files
 from typing import Any
 
 from .import_hooks import after_import
-from .process import POSITION_OF_ENV, lift
-from .temporary_cleanup import CREATED, JOURNAL, KEPT, SENT, folder_name
+from .process import lift
+from .temporary_cleanup import BEGUN, CREATED, JOURNAL, NO_CALL, SENT, TIME, folder_name
 
 _EVENTS = ("tempfile.mkstemp", "tempfile.mkdtemp")
 _MOST_JOURNAL_BYTES = 1 << 16
-_IDLE_SECONDS = 1.0
-"""If the previous call began so long ago, the folder is checked before the next one."""
-_LONGEST_TMPDIR = 107 - len("/pymp-12345678/listener-12345678")
-"""Bytes that leave room for a socket of `multiprocessing`."""
+_CHECK_SECONDS = 1.0
+"""If the folder was last checked so long ago, it is checked before the next call."""
 
 
 def usual_folder(variables: Any) -> str:
@@ -44,17 +41,14 @@ class TemporaryFiles:
 
     def __init__(self) -> None:
         self._path = ""
-        self._folder = self._journal = -1
-        """The descriptors of the folder and the journal; -1 while nothing is recorded."""
+        self._folder = self._journal = self._begun = -1
+        """The descriptors of the folder and its two files; -1 while nothing is recorded."""
         self._has_entries: Any = None
         """One byte that forked processes share: whether the journal has new entries."""
-        self._modified = 0
-        """The modification time that the folder has until an entry changes."""
-        self._kept: set[str] | None = None
         self._is_in_call = False
-        self._began_at = 0.0
+        self._checked_at = 0.0
 
-    def install(self, parent: str, token: str, *, keeps_tmpdir: bool) -> None:
+    def install(self, parent: str, token: str) -> None:
         """Create the folder; call it after the import and the start hooks, whose files stay."""
         import mmap
 
@@ -62,22 +56,27 @@ class TemporaryFiles:
         try:
             self._has_entries = mmap.mmap(-1, 1)
             self._open()
-            self._keep_entries()
         except OSError as error:
             self._give_up(error)
             return
 
         self._follow_tempfile()
-        # The import may have chosen another folder.
-        if not keeps_tmpdir and usual_folder(os.environ) == parent:
-            self._redirect_programs(parent)
 
     def begin_call(self, now: float) -> None:
         """Assign new files to a call; `now` is from `perf_counter`."""
-        if now - self._began_at > _IDLE_SECONDS:  # a cleaner of /tmp may have removed the folder
-            self.end_call()
-        self._began_at = now
         self._is_in_call = True
+        if self._journal < 0:
+            return
+
+        try:
+            # A cleaner of /tmp may have removed the folder.
+            if now - self._checked_at > _CHECK_SECONDS:
+                self._checked_at = now
+                if not os.fstat(self._journal).st_nlink:
+                    self._open()
+            os.pwrite(self._begun, TIME.pack(time()), 0)
+        except OSError as error:
+            self._give_up(error)
 
     def end_call(self) -> None:
         """Keep all files that exist now; call it before the outcome is sent."""
@@ -88,8 +87,7 @@ class TemporaryFiles:
         try:
             if self._has_entries[0]:
                 self._end_journal()
-            if os.fstat(self._folder).st_mtime != self._modified:
-                self._keep_entries()
+            os.pwrite(self._begun, NO_CALL, 0)
         except OSError as error:
             self._give_up(error)
 
@@ -107,9 +105,9 @@ class TemporaryFiles:
     def _open(self) -> None:
         import fcntl
 
-        for descriptor in {self._folder, self._journal} - {-1}:
+        for descriptor in {self._folder, self._journal, self._begun} - {-1}:
             os.close(descriptor)
-        self._folder = self._journal = -1
+        self._folder = self._journal = self._begun = -1
 
         with suppress(FileExistsError):
             os.mkdir(self._path, 0o700)
@@ -118,11 +116,11 @@ class TemporaryFiles:
             raise PermissionError(f"{self._path} belongs to another user")
 
         try:
-            flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_APPEND
-            self._journal = lift(os.open(JOURNAL, flags, 0o600, dir_fd=self._folder))
+            flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
+            self._begun = lift(os.open(BEGUN, flags, 0o600, dir_fd=self._folder))
+            self._journal = lift(os.open(JOURNAL, flags | os.O_APPEND, 0o600, dir_fd=self._folder))
         except FileNotFoundError:  # `clean_up` of another executor has removed the empty folder
             self._open()
-        self._kept = None
         with suppress(OSError):  # systemd-tmpfiles spares a locked folder
             fcntl.flock(self._folder, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
@@ -131,22 +129,6 @@ class TemporaryFiles:
         os.write(self._journal, b"\0\0")
         if os.lseek(self._journal, 0, os.SEEK_END) > _MOST_JOURNAL_BYTES:
             os.ftruncate(self._journal, 0)
-
-    def _keep_entries(self) -> None:
-        if not os.fstat(self._journal).st_nlink:
-            self._open()
-
-        # The kernel's clock is coarse: a further change may not give the folder another time.
-        self._modified = int(time()) - 4
-        os.utime(self._folder, (self._modified, self._modified))
-
-        names = {KEPT, *os.listdir(self._path)}
-        if names != self._kept:
-            draft = os.path.join(self._path, f"{KEPT}.new")
-            with open(draft, "wb") as file:
-                file.write(os.fsencode("\0".join(names)))
-            os.replace(draft, os.path.join(self._path, KEPT))
-            self._kept = names
 
     def _give_up(self, error: OSError) -> None:
         """Record nothing more, as on a full disk; without the journal, all files stay."""
@@ -198,55 +180,6 @@ class TemporaryFiles:
                 self._record(temporary.name)
 
         return initialize_and_record
-
-    def _redirect_programs(self, parent: str) -> None:
-        """Make the folder the TMPDIR of programs, also of those with a copy of `os.environ`."""
-        if len(os.fsencode(parent)) <= _LONGEST_TMPDIR < len(os.fsencode(self._path)):
-            sys.stderr.write(
-                "warning: the programs of a killed call will leave their temporary files: a "
-                f"folder in {parent} would be too long for sockets; set a shorter TMPDIR\n"
-            )
-            return
-
-        usual = os.environ.get("TMPDIR")
-
-        def redirect(subprocess: Any) -> None:
-            start = subprocess.Popen.__init__
-
-            @wraps(start)
-            def start_in_folder(program: Any, *arguments: Any, **options: Any) -> None:
-                variables = options.get("env")
-                if "TMPDIR" in str(arguments[0] if arguments else options.get("args")):
-                    if variables is None and len(arguments) <= POSITION_OF_ENV:
-                        options["env"] = dict(os.environ)
-                elif variables and variables.get("TMPDIR") == usual:
-                    options["env"] = {**variables, "TMPDIR": self._path}
-                start(program, *arguments, **options)
-
-            subprocess.Popen.__init__ = start_in_folder
-
-        os.putenv("TMPDIR", self._path)
-        after_import("subprocess", redirect)
-        _restore_tmpdir_in_system()
-
-
-def _restore_tmpdir_in_system() -> None:
-    """Give a command of `os.system` that mentions TMPDIR the value that the task sees."""
-    system = os.system
-
-    @wraps(system)
-    def run_with_usual_folder(command: Any) -> int:
-        if "TMPDIR" not in os.fsdecode(command):
-            return system(command)
-
-        import shlex
-
-        usual = os.environ.get("TMPDIR")
-        restore = "unset TMPDIR" if usual is None else f"export TMPDIR={shlex.quote(usual)}"
-        return system(f"{restore}; {os.fsdecode(command)}")
-
-    run_with_usual_folder.__module__ = "os"  # where pickle finds it
-    os.system = run_with_usual_folder
 
 
 @cache

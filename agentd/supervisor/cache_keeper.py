@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from agentd import environments
+from agentd.execution import temporary_folders
 from agentd.host import cache_use, written_copies
 from agentd.host.cache_cleaning import Cleaning, least_free
 from agentd.machine.inputs import BuiltEnvironment, EnvironmentDeleted
@@ -20,6 +21,7 @@ from agentd.machine.machine import Machine
 from agentd.supervisor.environment_claims import EnvironmentClaims
 from flowctl.base.clock import Clock
 from flowctl.base.config.settings import Settings
+from flowctl.base.daemons.workers import agent_folder
 from flowctl.base.system.polling import poll
 from flowctl.base.text.formatting import plural, size
 from flowctl.errors import FlowError
@@ -118,6 +120,9 @@ class CacheKeeper:
         if self._clock.monotonic() >= self._next_prune:
             self._next_prune = self._clock.monotonic() + PRUNE_INTERVAL
             self._try(self._prune)
+            temporary_folders.delete_expired(
+                agent_folder(self._settings.paths, self._machine.agent)
+            )
 
     def _run(self) -> None:
         for _ in poll(INTERVAL, clock=self._clock):

@@ -257,8 +257,7 @@ class Cluster:
                     "FLOWCTL_HOME": str(self.home), "FLOWCTL_RUN": str(self.settings.paths.run),
                     "TMPDIR": str(self.home / "tmp"),
                 }  # fmt: skip
-                is_program = environ.get("TMPDIR", "").startswith(f"{marks['TMPDIR']}/flow-")
-                if is_program or any(environ.get(name) == value for name, value in marks.items()):
+                if any(environ.get(name) == value for name, value in marks.items()):
                     found.append(process)
         return found
 

@@ -248,7 +248,6 @@ def start_process(
         "scratch": scratch,
         "is_executor": True,
         "temporary": place.parent if place else "",
-        "keeps_tmpdir": "TMPDIR" in env,
     }
     setup = setup_of(assignment, identity) | own | _shared_paths(spec, identity, options)
     # A spare one was started before its folder existed.
@@ -265,7 +264,7 @@ def _temporary_place(
     spec: ProcessorSpec, identity: Identity, options: ProcessOptions
 ) -> TemporaryPlace | None:
     """Return where an executor records the temporary files of its call; None if it does not."""
-    # The calls of a shared executor have one TMPDIR, and that of a container ends with it.
+    # The calls of a shared executor overlap, and the /tmp of a container ends with it.
     if spec.calls_per_executor > 1 or options.image:
         return None
     return register_place(scratch_of(identity), options.env, options.python, options.user)

@@ -3,6 +3,7 @@
 import errno
 import os
 import shutil
+import sys
 import time
 from collections.abc import Callable
 from datetime import datetime, timedelta
@@ -14,12 +15,16 @@ import pytest
 from msgspec.structs import replace
 
 from agentd import environments
+from agentd.execution.temporary_folders import register_place
 from agentd.host import cache_cleaning, cache_use, written_copies
 from agentd.host.cache_cleaning import Cleaning
 from agentd.machine.inputs import BuiltEnvironment, CanaryBuild, EnvironmentDeleted, Version
+from agentd.runtime import temporary_cleanup
+from agentd.runtime.temporary_cleanup import SUSPECTS, TIME, folder_name
 from agentd.supervisor.cache_keeper import PRUNE_INTERVAL, CacheKeeper
 from flowctl.base.clock import SystemClock
 from flowctl.base.config.settings import Settings, load
+from flowctl.base.daemons.workers import agent_folder
 from flowctl.errors import BuildFailed
 from flowctl.model.cluster.findings import Severity
 from flowctl.model.cluster.fleet import Resources
@@ -427,3 +432,25 @@ def test_a_build_without_space_is_repeated_after_a_clean_up(
 
     monkeypatch.setattr(environments, "build", build)
     assert Agent(settings).keeper.build(make_assignment()).key == name(1)
+
+
+def test_what_a_killed_call_left_long_ago_is_deleted(
+    settings: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host = Agent(settings)
+    parent = tmp_path / "tmp"
+    (record := parent / folder_name("a" * 32) / SUSPECTS).parent.mkdir(parents=True)
+    (left := parent / "left").touch()
+    (bystander := parent / "bystander").touch()
+    record.write_bytes(TIME.pack(0) + bytes(left))
+    (folder := agent_folder(settings.paths, "h1")).mkdir(parents=True)
+    register_place(folder / "worker.scratch", {"TMPDIR": str(parent)}, sys.executable, None)
+
+    host.clock.seconds += PRUNE_INTERVAL
+    host.keeper.check()
+    assert left.exists()
+
+    host.clock.seconds += PRUNE_INTERVAL
+    monkeypatch.setattr(temporary_cleanup, "UNUSED_SECONDS", 0)
+    host.keeper.check()
+    assert list(parent.iterdir()) == [bystander]

@@ -1,22 +1,25 @@
 """A killed call leaves no temporary file, and the files of all other code stay where they are."""
 
+import fcntl
 import json
 import os
 import shutil
 import signal
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from agentd.execution.frames import Kind
+from agentd.runtime import temporary_cleanup
 from agentd.runtime.interrupts import GRACE
-from agentd.runtime.temporary_cleanup import CREATED, JOURNAL, KEPT, clean_up, folder_name
+from agentd.runtime.temporary_cleanup import BEGUN, CREATED, JOURNAL, clean_up, folder_name
 from flowctl.model.networks.flow import Source, SourceKind
 from tests.support.flows import item, route
 from tests.support.forked_pool import Stand, Start, start
+from tests.support.inbox import until
 
 __all__ = ["start"]
 
@@ -41,6 +44,9 @@ def make():
         kept[-1].name, read_only(), tempfile.mkstemp(dir=WORK)[1], by_fork(),
         by_program(), by_program(env=dict(os.environ, A="1")),
     ]
+def touch(path):
+    os.makedirs(os.path.dirname(path), exist_ok=True)
+    with open(path, 'w') as file: file.write('x')
 def report(name, paths):
     with open(name + ".new", "w") as file: json.dump(paths, file)
     os.rename(name + ".new", name)
@@ -65,11 +71,31 @@ KILLERS = {
 
 @pytest.fixture
 def parent(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """The TMPDIR of the host; the folders of pytest are too long for sockets."""
+    """The TMPDIR of the host; the folders of pytest are too long for the sockets of pools."""
     folder = Path(tempfile.mkdtemp(dir="/tmp"))
     monkeypatch.setenv("TMPDIR", str(folder))
     yield folder
     shutil.rmtree(folder)
+
+
+@pytest.fixture
+def let_days_pass(parent: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
+    """Clean up as the agent does ten days later."""
+
+    def clean_up_later() -> None:
+        with monkeypatch.context() as patch:
+            patch.setattr(temporary_cleanup, "UNUSED_SECONDS", 0)
+            for folder in (parent, parent / "link"):
+                clean_up(str(folder), "")
+
+    return clean_up_later
+
+
+def wait_for_later_file_times(folder: Path) -> None:
+    """Wait until the coarse clock of files has passed all earlier changes."""
+    with tempfile.TemporaryFile(dir=folder, buffering=0) as file:
+        first = os.fstat(file.fileno()).st_ctime
+        until(lambda: file.write(b"x") and os.fstat(file.fileno()).st_ctime > first + 0.03)
 
 
 def value_of(stand: Stand, order: str) -> Any:
@@ -116,47 +142,64 @@ def existing(paths: list[str]) -> list[str]:
     ("killer", "is_forked"), [*((killer, False) for killer in KILLERS), ("kill", True)]
 )
 def test_only_the_files_of_the_killed_call_are_deleted(
-    parent: Path, start: Start, killer: str, is_forked: bool
+    parent: Path, start: Start, let_days_pass: Callable[[], None], killer: str, is_forked: bool
 ) -> None:
     memory = 200 << 20 if killer == "memory" else 0
     stand = start(1, HELPERS, fork_executors=is_forked, memory=memory)
     others = value_of(stand, "IMPORTED + make()") + value_of(stand, "[by_fork()]")
 
+    wait_for_later_file_times(parent)
+
     killed = kill_call(stand, killer)
 
+    of_programs = killed[-2:]
+    assert existing(killed) == of_programs
+    let_days_pass()
     assert existing(killed) == []
     assert existing(others) == others
     assert all(Path(path).is_relative_to(parent) for path in others)
 
 
 @pytest.mark.slow
-def test_tmpdir_of_the_recipe_is_the_same_for_the_task_and_its_programs(
-    parent: Path, start: Start
-) -> None:
+@pytest.mark.parametrize("is_chosen", [False, True])
+def test_task_and_programs_have_one_folder(parent: Path, start: Start, is_chosen: bool) -> None:
     (chosen := parent / "chosen").mkdir()
-    stand = start(1, HELPERS, env={"TMPDIR": str(chosen)})
-    assert value_of(stand, "[tempfile.gettempdir(), os.environ['TMPDIR']]") == [str(chosen)] * 2
+    stand = start(1, HELPERS, env={"TMPDIR": str(chosen)} if is_chosen else {})
+    views = [
+        "tempfile.gettempdir()",
+        "os.environ['TMPDIR']",
+        "os.path.dirname(by_program())",
+        "os.path.dirname(by_program(env=dict(os.environ, A='1')))",
+    ]
 
-    killed = kill_call(stand, "kill")
+    seen = value_of(stand, f"[{', '.join(views)}]")
 
-    assert all(Path(path).is_relative_to(chosen) for path in killed[1:])
-    assert existing(killed[:-2]) == []
-    assert [Path(by_program).parent for by_program in killed[-2:]] == [chosen] * 2
+    assert seen == [str(chosen if is_chosen else parent)] * len(views)
 
 
 @pytest.mark.slow
-def test_command_that_mentions_tmpdir_gets_that_of_the_task(parent: Path, start: Start) -> None:
+def test_files_in_use_stay_after_the_ten_days(
+    parent: Path, start: Start, let_days_pass: Callable[[], None]
+) -> None:
     stand = start(1, HELPERS)
-    orders = [
-        """subprocess.call('touch "$TMPDIR/shell"', shell=True)""",
-        """subprocess.call(args=['sh', '-c', 'touch $TMPDIR/copy'], env=dict(os.environ))""",
-        """os.system('touch "$TMPDIR/system"')""",
-    ]
+    names = ["unused", "read", "written", "locked", "folder/written", "with pipe/unused"]
+    touch = f"[touch({str(parent)!r} + '/' + name) for name in {names!r}]"
+    pipe = f"os.mkfifo({str(parent)!r} + '/with pipe/pipe')"
 
-    assert value_of(stand, f"[{', '.join(orders)}]") == [0, 0, 0]
+    stand.turn_until(lambda: stand.crew.pool.is_idle)
+    (executor,) = stand.crew.pool.serving_executors()
+    stand.run(f"{touch}, {pipe}, os._exit(1)")
+    stand.turn_until(lambda: executor not in stand.crew.pool)
 
-    assert {"shell", "copy", "system"} < {path.name for path in parent.iterdir()}
-    assert Path(value_of(stand, "by_program()")).parent != parent
+    wait_for_later_file_times(parent)
+    (parent / "read").read_text()
+    (parent / "written").write_text("more")
+    (parent / "folder/written").write_text("more")
+    with (parent / "locked").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_SH)
+        let_days_pass()
+
+    assert [name for name in names if not (parent / name).exists()] == ["unused"]
 
 
 @pytest.mark.slow
@@ -171,7 +214,11 @@ def test_command_that_mentions_tmpdir_gets_that_of_the_task(parent: Path, start:
     ],
 )
 def test_files_that_a_stream_has_handed_on_stay(
-    parent: Path, start: Start, monkeypatch: pytest.MonkeyPatch, handing_on: str
+    parent: Path,
+    start: Start,
+    monkeypatch: pytest.MonkeyPatch,
+    let_days_pass: Callable[[], None],
+    handing_on: str,
 ) -> None:
     (parent / "real").mkdir()
     (parent / "link").symlink_to("real")
@@ -195,12 +242,13 @@ def later():
     stand.turn_until(lambda: executor not in stand.crew.pool)
 
     working, sent = json.loads((parent / "report").read_text())
+    let_days_pass()
     assert (existing(working), existing(sent)) == ([], sent)
 
 
 @pytest.mark.slow
 def test_program_of_a_command_source_keeps_the_files_of_answered_calls(
-    parent: Path, start: Start
+    parent: Path, start: Start, let_days_pass: Callable[[], None]
 ) -> None:
     script = f"""while read -r line; do mktemp >> {parent}/made
         [ "$line" = '"die"' ] && kill -9 $PPID && sleep 600; echo 1; done"""
@@ -210,7 +258,11 @@ def test_program_of_a_command_source_keeps_the_files_of_answered_calls(
         fork_executors=False,
     )
 
-    outcomes = stand.run("live") + stand.run("live") + stand.run("die")
+    outcomes = stand.run("live") + stand.run("live")
+    (executor,) = stand.crew.pool.serving_executors()
+    wait_for_later_file_times(parent)
+    outcomes += stand.run("die")
+    stand.turn_until(lambda: executor not in stand.crew.pool)
 
     assert [outcome.failure and outcome.failure.type for outcome in outcomes] == [
         None,
@@ -218,21 +270,21 @@ def test_program_of_a_command_source_keeps_the_files_of_answered_calls(
         "killed",
     ]
     made = (parent / "made").read_text().split()
+    let_days_pass()
     assert (len(made), existing(made)) == (3, made[:2])
 
 
 @pytest.mark.slow
-def test_no_empty_folders_pile_up(parent: Path, start: Start) -> None:
+def test_no_folders_pile_up(parent: Path, start: Start, let_days_pass: Callable[[], None]) -> None:
     stand = start(1, HELPERS)
 
     for _ in range(3):
-        handed = value_of(stand, "by_program()")
         kill_call(stand, "crash")
-        assert list(parent.glob("flow-*/tmp*")) == [Path(handed)]
-        Path(handed).unlink()
     stand.stop()
+    assert len(list(parent.glob("flow-*"))) == 3
 
-    assert list(parent.glob("flow-*")) == [Path(handed).parent]
+    let_days_pass()
+    assert list(parent.glob("flow-*")) == []
 
 
 @pytest.mark.slow
@@ -243,39 +295,25 @@ def test_folder_is_created_again_after_a_cleaner_has_removed_it(parent: Path, st
     value_of(stand, "1")
     handed = value_of(stand, "make()")
 
-    assert existing(kill_call(stand, "crash") + handed) == handed
+    killed = kill_call(stand, "crash")
 
-
-@pytest.mark.slow
-@pytest.mark.parametrize("length", [55, 56, 75])
-def test_programs_can_bind_sockets_wherever_the_tmpdir_allows_it(
-    parent: Path, start: Start, monkeypatch: pytest.MonkeyPatch, length: int
-) -> None:
-    (chosen := Path(f"{parent}/".ljust(length, "x"))).mkdir()
-    monkeypatch.setenv("TMPDIR", str(chosen))
-    stand = start(1, HELPERS)
-    listen = "from multiprocessing.connection import Listener; print(Listener().address)"
-
-    address = value_of(
-        stand, f"subprocess.check_output([sys.executable, '-c', {listen!r}], text=True)"
-    )
-
-    assert address.startswith(str(chosen))
+    assert existing(killed + handed) == killed[-2:] + handed
 
 
 def test_cleanup_follows_no_link_and_deletes_nothing_without_a_record(tmp_path: Path) -> None:
     (target := tmp_path / "target").mkdir()
-    for name in ("data", KEPT, JOURNAL):
+    for name in ("data", BEGUN, JOURNAL):
         (target / name).touch()
     linked, unrecorded, recorded = (tmp_path / folder_name("a" * 31 + digit) for digit in "123")
     linked.symlink_to(target)
     unrecorded.mkdir()
     (unrecorded / "result").touch()
-    (recorded / "tree").mkdir(parents=True)
-    for link in (recorded / "link", recorded / "tree/link", tmp_path / "created"):
+    recorded.mkdir()
+    (tmp_path / "tree").mkdir()
+    for link in (tmp_path / "tree/link", tmp_path / "created"):
         link.symlink_to(target)
-    (recorded / KEPT).touch()
-    (recorded / JOURNAL).write_text(f"{CREATED}{tmp_path}/created\0")
+    (recorded / BEGUN).touch()
+    (recorded / JOURNAL).write_text(f"{CREATED}{tmp_path}/created\0{CREATED}{tmp_path}/tree\0")
 
     clean_up(str(tmp_path), "flow-aaaaaaaa")
 
