@@ -55,7 +55,6 @@ class Task:
         leads = leads and data[0].kind is data[0].POSITIONAL_OR_KEYWORD
         self._first = data[0].name if leads else ""
         """The input's parameter if an offered one precedes it: it is then passed by name."""
-        self._replacing_none = replacing_none(data)
 
     def call(self, value: Any, form: dict[str, Any], offered: dict[str, Any]) -> Any:
         """Call the function with an input, in the form that the call states, and `offered`."""
@@ -64,22 +63,10 @@ class Task:
         if "args" in form:
             return self.function(*value, **offered)
         if value is None and self._optional:
-            self._warn_of_default(form)
             return self.function(**offered)
         if self._first:
             return self.function(**{self._first: value}, **offered)
         return self.function(value, **offered) if offered else self.function(value)  # faster
-
-    def _warn_of_default(self, call: dict[str, Any]) -> None:
-        """Warn once if the None of an earlier call becomes another value."""
-        if self._replacing_none and vars(_context(call)).get("parent"):
-            name = self._replacing_none
-            self._replacing_none = ""
-            sys.stderr.write(
-                f'warning: None from the previous task means "no input", so `{name}` has its '
-                "default; to receive None, remove that default; to ignore the input, add a first "
-                "parameter `_=None`\n"
-            )
 
     def _spread(self, value: Any, offered: dict[str, Any]) -> Any:
         if not isinstance(value, dict):
@@ -87,14 +74,6 @@ class Task:
         given = {**offered, **value}
         single = [given.pop(name) for name in self._single if name in given]
         return self.function(*single, **given)
-
-
-def replacing_none(parameters: list[inspect.Parameter]) -> str:
-    """Return the name of the parameter whose default replaces an input of None; empty if none."""
-    first = parameters[0] if parameters else None
-    if first is None or first.default is None or first.default is first.empty:
-        return ""
-    return first.name
 
 
 def parameters_of(function: Callable[..., Any]) -> list[inspect.Parameter]:

@@ -22,7 +22,7 @@ from flowctl.portable.tasks.signatures import Signature, arguments_of, by_positi
 from .authoring import Route
 from .call_tags import CallTags
 from .outputs import PLAIN, is_route
-from .tasks import MAKE, OFFERED, Task, describe, replacing_none
+from .tasks import MAKE, OFFERED, Task, describe
 from .values import JSON, Fault, read_value
 
 _BINARY = (bytes, bytearray, memoryview)
@@ -67,9 +67,6 @@ class TypedTask(Task):
         ]
 
         self._first_name = parameters[0].name if parameters else ""
-        self._replacing_none = replacing_none(parameters)
-        if self._replacing_none and not _takes_none(converters[self._replacing_none]):
-            self._replacing_none = ""  # None can only mean that the default applies
 
         result = self._signature.result
         self.result_schema = _RAW if result.name in _BYTES else schema_text(result)
@@ -120,10 +117,7 @@ class TypedTask(Task):
             return value
         if "args" in form:
             return by_position(value, self._parameters)
-        arguments = arguments_of(value, self._parameters)
-        if value is None and not arguments:
-            self._warn_of_default(form)
-        return arguments
+        return arguments_of(value, self._parameters)
 
     async def _await(self, awaitable: Any) -> Any:
         return dump_result(self._signature.result, await awaitable)
@@ -194,11 +188,3 @@ def _run_input(call: dict[str, Any], run_id: str, task: Any) -> Any:
         return first.default
     with unknown_fields.ignoring():  # as a webhook does; any other call has checked them
         return signature.converters[first.name].load(given[first.name])
-
-
-def _takes_none(converter: Converter) -> bool:
-    try:
-        converter.load(None)
-    except Mismatch:
-        return False
-    return True

@@ -13,6 +13,7 @@ from typing import Any
 
 from flowctl.authoring.decorators import PLUGS, Edge
 from flowctl.authoring.schema_fit import Schema, obstacle
+from flowctl.authoring.triggers import plug_keys
 from flowctl.authoring.values import (
     DecoratedFunction,
     Member,
@@ -50,7 +51,10 @@ def recipe_of_app(app: App, project: str) -> Values:
     names = dict.fromkeys([*(task.processor for task in app.tasks.values()), *app.processors])
     members = [_processor_member(app, name, project) for name in names]
     options = {key: value for key, value in app.recipe_keys.items() if key in _NETWORK_KEYS}
-    plugs = [(source, Edge(target, keys)) for source, target, keys in app.plugs]
+    plugs = [
+        (source, Edge(target, plug_keys(source, target, keys)))
+        for source, target, keys in app.plugs
+    ]
     for _, edge in plugs:
         _check_argument(edge)
     return network_values(app.name, options, members, plugs)

@@ -13,6 +13,7 @@ from typing import Any
 from flowctl.authoring.positions import of_plug, of_task
 from flowctl.authoring.schema_fit import Schema, misfit, obstacle
 from flowctl.authoring.step_uses import is_step_of
+from flowctl.authoring.triggers import plug_keys
 from flowctl.portable.converters.conversion import list_of
 from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.tasks.app import App, Task
@@ -35,7 +36,9 @@ def type_warnings(app: App) -> list[str]:
         for mistake in (*_path_mistakes(task), *_ignored_as_step(app, task))
     ]
     for number, (source, target, keys) in enumerate(app.plugs):
-        mistakes = [*_plug_mistakes(app, _socket(source), _socket(target), keys)]
+        mistakes = [
+            *_plug_mistakes(app, _socket(source), _socket(target), plug_keys(source, target, keys))
+        ]
         mistakes += _unfollowed(app, _socket(source), keys.get("on", "result"))
         warnings += [f"{of_plug(app, number)}: {mistake}" for mistake in mistakes]
     return warnings
@@ -61,6 +64,8 @@ def _plug_mistakes(app: App, source: str, target: str, keys: Mapping[str, Any]) 
         yield f'`delay.until` "{until}" cannot match the result of {source}: {reason}'
     given = list_of(given) if keys.get("gather") else given
     expected = _input(app, target, keys.get("argument", ""))
+    if keys.get("none_as_default") and given.name == "None":
+        return
     if expected and (reason := misfit(_schema(given), _schema(expected))):
         yield (
             f"{target} takes {expected.name}, but its plug from {source} brings {given.name}: "

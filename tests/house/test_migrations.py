@@ -11,6 +11,8 @@ FOLDER = Path(schema.__file__).with_name("migrations")
 RELEASED = 14
 """The schema version of the first release; no program is older."""
 _CHANGES_NO_DATA = r"ALTER TABLE \w+ REPLICA IDENTITY FULL|LOCK TABLE [\w, ]+ MODE"
+_ADDS_JSON_KEY = r"""UPDATE \w+ SET (\w+) = '\{"\w+":\w+,' \|\| substr\(\1, 2\) WHERE """
+"""Earlier programs ignore a key that they do not know."""
 _CASCADING = r"REFERENCES \w+ \([^)]*\) ON DELETE CASCADE ON UPDATE CASCADE"
 
 
@@ -20,7 +22,8 @@ def harmful(sql: str) -> list[str]:
     tables: set[str] = set()
     columns: set[tuple[str, str]] = set()
     statements = [" ".join(part.split()) for part in text.split(";") if part.strip()]
-    return [statement for statement in statements if not _adds(statement, tables, columns)]
+    others = [statement for statement in statements if not re.match(_ADDS_JSON_KEY, statement)]
+    return [statement for statement in others if not _adds(statement, tables, columns)]
 
 
 def _adds(statement: str, tables: set[str], columns: set[tuple[str, str]]) -> bool:

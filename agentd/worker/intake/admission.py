@@ -23,6 +23,7 @@ from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall, CallState
 from agentd.worker.call.builtin_processors import BuiltinProcessors
 from agentd.worker.call.canvas_steps import bind
 from agentd.worker.call.joins import arrival, is_join
+from agentd.worker.call.none_inputs import has_unnamed_none, name_none
 from agentd.worker.call.partitions import held_call_of
 from agentd.worker.call.routing import EXPIRED, MAX_HOPS, CallEnd
 from agentd.worker.call.tags import arriving_tags
@@ -272,10 +273,11 @@ def check_input(call: ActiveCall, admission: Admission) -> Decision | None:
     if call.state is not _WAITING:
         return None
 
-    if call.input.content_type == BOUND:
+    if call.input.content_type == BOUND or (call.message.passes_none and has_unnamed_none(call)):
         if not admission.executors.has_loaded():  # the parameters of the task are not known
             return Action.WAIT
-        bind(call, admission.arguments(call))
+        name_input = name_none if call.message.passes_none else bind
+        name_input(call, admission.arguments(call))
 
     if SIGN in call.input.body and MARK in call.input.body:
         if call.needs_values:

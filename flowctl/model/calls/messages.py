@@ -298,6 +298,8 @@ class Message(Value, frozen=True, kw_only=True):
     """The run-time schedule that sent it; empty for a declared schedule."""
     timed: bool = False
     """Its plug has delayed it, so a later change of that delay does not concern it."""
+    passes_none: bool = False
+    """Its body `null` is a value from a plug; otherwise that body means that there is no input."""
     reason: str = ""
     """In a dead-letter queue: the reason."""
     origin: QueueName = NO_QUEUE

@@ -14,7 +14,7 @@ from flowctl.model.calls.due_times import seconds_left
 from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.tickets import ABSENT
-from flowctl.model.calls.values import HIDDEN, MAX_LISTED_INPUT, MAX_SENT, Value
+from flowctl.model.calls.values import HIDDEN, JSON, MAX_LISTED_INPUT, MAX_SENT, NULL, Value
 from flowctl.model.ids import child_call_id
 from flowctl.model.networks.flow import Plug, Track
 from flowctl.model.networks.naming import leaves_network, resolve_target
@@ -35,13 +35,18 @@ def child_message(
     name = plug.address if is_link else plug.name
     if is_link and plug.spec.priority and not message.priority:  # it has no queue with this default
         message = msgspec.structs.replace(message, priority=plug.spec.priority)
-    return message.child(
+
+    child = message.child(
         child_call_id(message.id, name, index),
         value,
         plug=plug.name,
         argument=plug.spec.argument,
         gathers=() if is_link else gathers,
     )
+    is_none = value.body == NULL.body and value.content_type == JSON
+    if is_none and not plug.spec.none_as_default:
+        return msgspec.structs.replace(child, passes_none=True)
+    return child
 
 
 def over_plug(plug: Plug, message: Message, now: datetime) -> Outgoing:

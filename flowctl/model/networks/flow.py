@@ -310,6 +310,10 @@ class PlugSpec(Struct, frozen=True, kw_only=True):
             "that of the target",
         ),
     ] = ""
+    none_as_default: Annotated[
+        bool,
+        RecipeKey("Treat null as no input, so that the target runs with its default arguments."),
+    ] = False
     allow_cycle: Annotated[bool, RecipeKey("Allow the plug to close a cycle."), CommandOption()] = (
         False
     )

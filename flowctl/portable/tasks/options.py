@@ -190,6 +190,8 @@ class PlugOptions(TypedDict, total=False):
     """With `gather`: wait for the retry of a failed value, fail with it, or omit it."""
     delay: str | float | timedelta | Mapping[str, Json]
     priority: Literal["high", "normal", "low"]
+    none_as_default: bool
+    """Treat `None` as no input, so that the target runs with its default arguments."""
     allow_cycle: bool
     name: str
     queue: Mapping[str, Json]
