@@ -4,7 +4,12 @@ import re
 from collections.abc import Iterator, Mapping
 from urllib.parse import unquote
 
-_SECRET_WORD = re.compile("secret|passw|passphrase|token|credential|private|webhook_url")
+_SECRET_WORD = re.compile(
+    "secret(?!ar)|passw|passphrase|credential|private|webhook_url"
+    "|token(?:s|id|key|value|str|string)?(?![a-z])"
+)
+"""TOKEN counts as a word, but not in TOKENIZER."""
+_TOKEN_IN_CAMEL_CASE = re.compile("(?<=[Tt]oken)(?=[A-Z])")
 _SHORT_WORD = re.compile("(?:key|pass|pwd|salt|dsn|auth)s?(?![a-z])")
 """These count only at the end of a word: not in KEYBOARD or AUTHOR."""
 _DESCRIPTION = re.compile(
@@ -31,7 +36,7 @@ def secret_parts(variables: Mapping[str, str]) -> Iterator[str]:
     ['abcd', 'efgh']
     """
     for name, value in variables.items():
-        if _is_secret(name.lower(), value):
+        if _is_secret(name, value):
             yield value
         for password in _passwords(value):
             yield from dict.fromkeys((password, unquote(password)))
@@ -40,12 +45,13 @@ def secret_parts(variables: Mapping[str, str]) -> Iterator[str]:
 def _passwords(value: str) -> Iterator[str]:
     yield from _URL_PASSWORD.findall(value)
     for name, text in _PARAMETER.findall(value):
-        if name.lower().endswith(_SIGNATURES) or _is_secret(name.lower(), text):
+        if name.lower().endswith(_SIGNATURES) or _is_secret(name, text):
             yield text.strip("'")
 
 
 def _is_secret(name: str, value: str) -> bool:
     """Return whether to mask a value; switches and limits would match ordinary output."""
+    name = _TOKEN_IN_CAMEL_CASE.sub("_", name).lower()
     if value.lower() in _SWITCHES:
         return False
     if _SHORT_NUMBER.fullmatch(value):

@@ -216,7 +216,19 @@ def _raised_failure(failure: Any, groups: Sequence[BaseException]) -> dict[str, 
         "traceback": excerpt(shown + trace(failure, groups), TRACEBACK),
         "is_final": True,
         "details": json.dumps(failure.details, ensure_ascii=False, default=repr),
+        "has_literal_type": _has_literal_type(failure),
     }
+
+
+def _has_literal_type(failure: Any) -> bool:
+    """Return whether the type of a failure is written in a function that it has passed."""
+    entry = failure.__traceback__
+    while entry is not None:
+        constants = entry.tb_frame.f_code.co_consts
+        if any(type(constant) is str and constant == failure.type for constant in constants):
+            return True
+        entry = entry.tb_next
+    return False
 
 
 def _retry_after(error: BaseException) -> float:

@@ -114,8 +114,10 @@ def read_value(
 
 def _read_marked(body: bytes, call: dict[str, Any], keeps_marks: bool) -> Any:
     """Return a value with references or marks of unset fields."""
+    from flowctl.portable.formats.masked_originals import with_originals
     from flowctl.portable.formats.unset_marks import without_marks
 
+    body = with_originals(body)
     if MARK in body:
         return _read_references(body, call, keeps_marks)
     return parse((body if keeps_marks else without_marks(body)).decode())

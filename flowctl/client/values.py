@@ -17,6 +17,7 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import ObjectPayload, Payload, SendOptions
 from flowctl.model.calls.values import BYTES, JSON, Value
 from flowctl.portable.formats.dictionaries import DICTS
+from flowctl.portable.formats.masked_originals import with_originals
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.tasks.durations import to_delay, to_seconds
@@ -147,6 +148,7 @@ def value_of(result: Value, control: Control | None = None, *, keeps_marks: bool
     content_type = result.content_type
     if content_type == JSON:
         try:
+            body = with_originals(body)
             if MARK not in body:
                 return json.loads(body if keeps_marks else without_marks(body))
             return payloads.python_value(control, body, keeps_marks=keeps_marks)

@@ -1,4 +1,7 @@
-"""Masks the values of a hidden input in what its call prints, and in its failure. Pure."""
+"""Masks the secrets of an input in what its call prints, and in its failure. Pure.
+
+These are the values of a hidden input, and the secrets in a failure that a handler receives.
+"""
 
 from collections.abc import Iterator
 from itertools import chain, islice
@@ -11,6 +14,8 @@ from flowctl.base import decoding
 from flowctl.model.calls.hidden_inputs import SENDER_OPTIONS, shown_input
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.secret import MIN_LENGTH
+from flowctl.portable.formats.masked_originals import ORIGINAL_MARK, hidden_values
+from flowctl.portable.formats.references import SIGN
 
 MOST_VALUES = 200
 """Of each call; every one is searched in all that it prints."""
@@ -19,7 +24,17 @@ _LONGEST = 10_000
 
 def mask_of(call: ActiveCall, secrets: Mask) -> Mask:
     """Return the mask of an executor with the values of a call, or of the calls of a batch."""
-    return secrets.with_values(chain.from_iterable(map(_hidden_values, call.members or [call])))
+    calls = call.members or [call]
+    values = [value for member in calls for value in hidden_values(member.input.body)]
+    if call.hides_input:
+        values += chain.from_iterable(map(_hidden_values, calls))
+    return secrets.with_values(values)
+
+
+def has_secrets(call: ActiveCall) -> bool:
+    """Return whether the input of a call needs `mask_of`."""
+    body = call.input.body
+    return call.hides_input or (SIGN in body and ORIGINAL_MARK in body)
 
 
 def _hidden_values(call: ActiveCall) -> Iterator[str]:

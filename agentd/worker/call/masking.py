@@ -40,6 +40,10 @@ class Mask:
         """Return a mask that also hides these values."""
         return Mask([*self._values, *values])
 
+    def values_in(self, text: str) -> list[str]:
+        """Return the forms of the values that a text contains."""
+        return [secret for secret in self._texts if secret in text]
+
     def hide(self, text: str) -> str:
         """Return a text without the values, also where `GAP` cuts them.
 

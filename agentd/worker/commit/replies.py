@@ -35,7 +35,7 @@ def replies_of(
         id=call.id,
         socket=call.socket,
         status=call.status,
-        failure=call.failure,
+        failure=call.failure and call.failure.without_original(),
         result=finished.result if call.status is CallStatus.FINISHED else None,
         times=_times(item, call, *commit) if TIMES in item.message.extra else None,
     )

@@ -17,7 +17,7 @@ from agentd.execution.frames import Frame, Kind
 from agentd.runtime.interrupts import GRACE
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.collected_sends import with_discarded
-from agentd.worker.call.input_masks import mask_of
+from agentd.worker.call.input_masks import has_secrets, mask_of
 from agentd.worker.call.retries import next_attempt
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors import outcomes
@@ -89,7 +89,7 @@ class ConcurrentExecutor:
             self._behind.append(call)
             return
         call.start(now, self._clock.now())
-        call.mask = mask_of(call, self.process.mask) if call.hides_input else self.process.mask
+        call.mask = mask_of(call, self.process.mask) if has_secrets(call) else self.process.mask
         call.version = self.process.version
         self._calls[call_id] = self._by_limit[call.settings.socket.spec.timeout][call_id] = call
         self.process.send(Kind.CALL, call_head(call), call.input.body)

@@ -11,6 +11,7 @@ from agentd.machine.exit_reasons import describe_signal
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.collected_sends import reported
 from agentd.worker.call.emitted_events import emission
+from agentd.worker.call.raised_failures import masked_failure
 from agentd.worker.call.retries import is_excluded
 from agentd.worker.call.routing import CallEnd, CallOutput
 from agentd.worker.call.sent_calls import Send, Sends
@@ -198,14 +199,7 @@ def _deciding_exception(call: ActiveCall, head: dict[str, Any]) -> dict[str, Any
 
 def _from_failure_frame(call: ActiveCall, head: dict[str, Any], clock: Clock) -> CallEnd:
     head = _deciding_exception(call, head)
-    kind = _clean(head.get("type"))
-    failure = Failure(
-        # That of a raised `Failure` is any text; other types are names of classes.
-        type=call.mask.hide(kind) if "details" in head else kind,
-        message=call.mask.hide(_clean(head.get("message"))),
-        traceback=call.mask.hide(_clean(head.get("traceback"))),
-        details=_details(call, head["details"]) if "details" in head else None,
-    )
+    failure = _masked(call, head)
 
     if "details" in head and failure.type in RESERVED_TYPES:
         failure = msgspec.structs.replace(failure, is_raised=True)
@@ -225,13 +219,19 @@ def _from_failure_frame(call: ActiveCall, head: dict[str, Any], clock: Clock) ->
     return outcome
 
 
-def _details(call: ActiveCall, text: object) -> object:
-    """Return the details of a raised `Failure`; as text if hiding a secret has broken the JSON."""
-    hidden = call.mask.hide(_clean(text))
-    try:
-        return decoding.decode(hidden.encode(), object)
-    except msgspec.DecodeError, RecursionError:
-        return hidden
+def _masked(call: ActiveCall, head: dict[str, Any]) -> Failure:
+    """Return the failure in a FAILED head, without secrets."""
+    failure = Failure(
+        type=_clean(head.get("type")),
+        message=_clean(head.get("message")),
+        traceback=call.mask.hide(_clean(head.get("traceback"))),
+    )
+
+    if "details" not in head:  # an exception: its type is the name of a class
+        return msgspec.structs.replace(failure, message=call.mask.hide(failure.message))
+
+    is_literal = bool(head.get("has_literal_type"))
+    return masked_failure(failure, _clean(head["details"]), call.mask, has_literal_type=is_literal)
 
 
 def _is_handler(call: ActiveCall) -> bool:

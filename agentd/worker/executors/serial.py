@@ -16,7 +16,7 @@ from agentd.execution.frames import Frame, Kind
 from agentd.runtime.interrupts import CANCEL, DUMP_STACK, GRACE, TIMEOUT
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.collected_sends import with_discarded
-from agentd.worker.call.input_masks import mask_of
+from agentd.worker.call.input_masks import has_secrets, mask_of
 from agentd.worker.call.routing import CallEnd, CallRoute
 from agentd.worker.executors import outcomes
 from agentd.worker.executors.executor import EndedCall, ExecutorCallbacks, MakeOutcome, call_head
@@ -88,7 +88,7 @@ class SerialExecutor:
         else:
             call.start(now, self._clock.now())
 
-        call.mask = mask_of(call, process.mask) if call.hides_input else process.mask
+        call.mask = mask_of(call, process.mask) if has_secrets(call) else process.mask
         call.version = process.version
         self.calls.append(call)
         self._unpermitted += 1

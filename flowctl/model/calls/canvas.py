@@ -324,7 +324,10 @@ def answer_of(canvas: Canvas, result: Value) -> tuple[Message, Answer]:
 def complaint_of(canvas: Canvas, failure: Failure) -> tuple[Message, Answer]:
     """Return the reply for a canvas that failed."""
     answer = Answer(
-        id=canvas.id, socket=SocketName(canvas.name), status=CallStatus.FAILED, failure=failure
+        id=canvas.id,
+        socket=SocketName(canvas.name),
+        status=CallStatus.FAILED,
+        failure=failure.without_original(),
     )
     return canvas.message(), answer
 

@@ -7,6 +7,7 @@ from msgspec import Struct, json
 from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.model.calls.values import ARGUMENTS as ARGUMENTS
 from flowctl.model.calls.values import HIDDEN, JSON, MAX_RECORDED_INPUT, Value
+from flowctl.portable.formats.masked_originals import without_originals
 from flowctl.portable.formats.references import KEY
 
 _BASE64 = "base64;"
@@ -46,8 +47,8 @@ def keep(value: Value) -> StoredInput:
 
 
 def keep_whole(value: Value) -> StoredInput:
-    """Return an input of any size as it is recorded, which is without the links of approvals."""
-    body = hide_links_in_body(value.body)
+    """Return an input of any size as it is recorded: without what only programs may read."""
+    body = hide_links_in_body(without_originals(value.body))
     if 0 not in body:  # Postgres cannot store NUL in text
         try:
             return StoredInput(body.decode(), value.content_type)

@@ -5,12 +5,13 @@ from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Any
 
-from msgspec import UNSET, Struct, UnsetType, structs
+from msgspec import UNSET, Struct, UnsetType, field, structs
 
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import NO_QUEUE, QueueName
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
+from flowctl.portable.formats.masked_originals import ORIGINAL
 from flowctl.portable.tasks.durations import to_lifetime
 from flowctl.portable.tasks.sending import PRIORITIES as PRIORITIES
 from flowctl.portable.tasks.sending import describe_invalid_key, to_priority
@@ -90,6 +91,8 @@ class Failure(Struct, frozen=True, kw_only=True):
     priority: str | UnsetType = UNSET
     traceparent: str | UnsetType = UNSET
     """Those of the message, if it has them; a retry without a dead letter takes them from here."""
+    original: str | UnsetType = field(default=UNSET, name=ORIGINAL)
+    """Only for handlers: what masking has changed of a raised failure (`masked_originals.py`)."""
 
     @property
     def reason(self) -> str:
@@ -100,6 +103,10 @@ class Failure(Struct, frozen=True, kw_only=True):
     def is_of_step(self) -> bool:
         """Whether it only repeats the failure of a step of a composition."""
         return self.step is not UNSET
+
+    def without_original(self) -> Failure:
+        """Return this failure as records and replies contain it."""
+        return self if self.original is UNSET else structs.replace(self, original=UNSET)
 
     def with_warning(self, warning: str) -> Failure:
         """Return this failure with a further clause, such as that the call may have had effects."""

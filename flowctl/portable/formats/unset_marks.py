@@ -12,6 +12,8 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from flowctl.portable.formats.masked_originals import without_originals
+
 UNSET = "$flowctl_unset"
 """Its value is a list of the keys of the unset fields."""
 UNSET_MARK = b'"$flowctl_unset"'
@@ -22,7 +24,10 @@ _WITH_COMMA = rb",\s*%b|(?<=\{)\s*%b\s*," % (_MEMBER, _MEMBER)
 
 def without_marks(body: bytes) -> bytes:
     """Return a JSON text without marks; the same object if it has none."""
-    return re.sub(_WITH_COMMA, b"", body) if b"$" in body and UNSET_MARK in body else body
+    if b"$" not in body:
+        return body
+    body = without_originals(body)
+    return re.sub(_WITH_COMMA, b"", body) if UNSET_MARK in body else body
 
 
 def unmarked(value: Any) -> Any:

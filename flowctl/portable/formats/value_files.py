@@ -21,6 +21,7 @@ from typing import IO, Any
 
 from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.file_copies import CALL_FOLDER_SUFFIX
+from flowctl.portable.formats.masked_originals import with_originals
 from flowctl.portable.formats.numpy_scalars import is_numpy_number
 from flowctl.portable.formats.references import (
     KEY,
@@ -197,6 +198,7 @@ class ValueReader:
             return parse(self._json(reference))
 
         def parse(text: bytes) -> Any:
+            text = with_originals(text)
             return _parse(text if keeps_marks else without_marks(text), replace)
 
         return parse(body)

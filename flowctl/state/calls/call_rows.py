@@ -44,7 +44,7 @@ def _recorded_text(text: str) -> str:
 
 
 def _recorded_json(value: object) -> str:
-    return hide_links(encode(value))
+    return hide_links(encode(value.without_original() if isinstance(value, Failure) else value))
 
 
 _CONVERTERS: dict[type, Callable[[Any], Any]] = {

@@ -104,7 +104,7 @@ class CanvasEnds:
         if canvas.keeps_place:
             free_unless_needed(self._rows, [canvas.id])
 
-        recorded = without_large_input(failure)
+        recorded = without_large_input(failure).without_original()
         error = hide_links(error_of(recorded))[:500]
         is_waiting = [CallRow.id == canvas.id, CallRow.status == CallStatus.WAITING]
         alert_mark = FINAL_MARK if _needs_alert(canvas, failure) else ""

@@ -39,3 +39,9 @@ def test_ordinary_values_are_no_secrets(line: str) -> None:
 )
 def test_passwords_are_found_inside_values(name: str, value: str, secrets: list[str]) -> None:
     assert list(secret_parts({name: value})) == secrets
+
+
+def test_token_counts_as_a_word() -> None:
+    secret = ["TOKEN", "ACCESSTOKEN", "API_TOKENS", "TOKEN2", "tokenForGitHub", "TOKEN_OF_BOT"]
+    others = ["SEARCH_TOKENIZATION", "TOKENIZER", "SECRETARY"]
+    assert list(secret_parts({name: name for name in [*secret, *others]})) == secret

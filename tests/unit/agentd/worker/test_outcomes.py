@@ -1,10 +1,13 @@
 """From what an executor says to the outcome of its call."""
 
+import json
 import signal
 
+import msgspec
 import pytest
 
 from agentd.execution.frames import Frame, Kind
+from agentd.worker.call.input_masks import has_secrets, mask_of
 from agentd.worker.call.masking import Mask
 from agentd.worker.executors.outcomes import (
     from_cancellation,
@@ -13,6 +16,9 @@ from agentd.worker.executors.outcomes import (
     handle_frame,
 )
 from flowctl.base.clock import SystemClock
+from flowctl.model.calls.values import Value
+from flowctl.portable.formats.masked_originals import with_originals
+from flowctl.portable.formats.unset_marks import without_marks
 from tests.support.flows import item, route
 
 CLOCK = SystemClock()
@@ -96,3 +102,21 @@ def test_the_type_of_a_raised_failure_is_masked_but_not_that_of_a_class() -> Non
     heads = [{"type": "refused hunter2", "details": "null"}, {"type": "KeyError"}]
     outcomes = [handle_frame(call, Frame(Kind.FAILED, head, b""), CLOCK) for head in heads]
     assert [outcome.failure.type for outcome in outcomes] == ["refused ***", "KeyError"]
+
+
+def test_a_handler_elsewhere_masks_the_secrets_of_the_failure_that_it_gets() -> None:
+    failed = item(route())
+    failed.mask = Mask(["hunter2", "unrelated"])
+    head = {"type": "refused hunter2", "message": "", "details": '["hunter2"]'}
+    failure = handle_frame(failed, Frame(Kind.FAILED, head, b""), CLOCK).failure
+
+    handler = item(route())
+    handler.input = Value(msgspec.json.encode(failure))
+    received = json.loads(with_originals(handler.input.body))
+    assert (received["type"], received["details"]) == ("refused hunter2", ["hunter2"])
+    assert has_secrets(handler)
+    assert mask_of(handler, Mask()).hide("hunter2 unrelated") == "*** unrelated"
+
+    shown = without_marks(handler.input.body)
+    assert shown == msgspec.json.encode(failure.without_original())
+    assert b"hunter2" not in handler.input.body
