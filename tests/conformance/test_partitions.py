@@ -569,6 +569,19 @@ def test_a_call_that_is_sent_again_supersedes_only_earlier_ones(store: Store) ->
     assert {store.traffic.calls.get(name).status for name in ("a1", "b1")} == {"superseded"}
 
 
+def test_a_debounced_call_waits_for_the_one_that_a_dead_worker_has_left(store: Store) -> None:
+    line = Line(store, debounce=Debounce(by="key", wait=5))
+    line.send("a1")
+    assert line.take(after=5, lease="dead") == "a1"
+    line.send("a2 b1")
+    assert line.take(after=5) == "b1"
+
+    line.partitions.recover([SOCKET], ["dead"])
+    assert line.take(after=5) == "a1"
+    line.end("a1")
+    assert line.take(after=5) == "a2"
+
+
 @pytest.mark.parametrize(("longest", "last"), [(6, 1), (0, 12)])
 def test_a_busy_partition_runs_after_the_maximum(store: Store, longest: float, last: int) -> None:
     line = Line(store, debounce=Debounce(by="key", wait=5, max=longest))

@@ -79,16 +79,12 @@ def _with_ttl(call: ActiveCall) -> Message:
 
 
 def _may_be_superseded(call: ActiveCall, partition: str, path: str) -> bool:
-    """Return whether debounce applies.
-
-    A repeat would supersede later values; a canvas or gather needs each call.
-    """
+    """Return whether debounce applies; a canvas or gather needs each call."""
     message = call.message
     tickets = call.route.tickets(message, call.gathers)
     collectors = (tickets.collectors.by_name[name] for name in tickets.carried)
     is_needed = message.canvas or any(collector.generator for collector in collectors)
-    is_repeat = message.attempt > 1 or message.replays
-    return bool(partition or not path) and not (is_repeat or is_needed)
+    return bool(partition or not path) and not is_needed
 
 
 def add_place(call: ActiveCall, finished: Finished) -> Finished:

@@ -5,7 +5,8 @@ postponed to 9 s. Then the third call wins, and goes on to its limit or to an ex
 two get its ID as their `successor`, and are replaced by records with the status `superseded`.
 
 Each call is a row with its own due time, so storing one reads nothing, and cancelling the last lets
-the one before it run. Times are microseconds, and `seq` is the number of a row.
+the one before it run. `debounce_winners.py` keeps the calls of a partition in order after the wait.
+Times are microseconds, and `seq` is the number of a row.
 """
 
 from collections import Counter
@@ -26,8 +27,9 @@ from flowctl.model.calls.tickets import Tickets
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.states import CallStatus
-from flowctl.planning.partitions import debounce_end, has_place_turns
+from flowctl.planning.partitions import SECOND, debounce_end, has_place_turns
 from flowctl.state.calls.commit import write_commit
+from flowctl.state.calls.debounce_winners import Partition, Winner, add_winners, find_unfinished
 from flowctl.state.calls.held_calls import seq_in
 from flowctl.state.calls.join_values import find_answered
 from flowctl.state.calls.places import make_ready, next_place_turns, next_turns, set_numbers
@@ -39,8 +41,9 @@ from flowctl.state.db.tables import SocketRow
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
 from flowctl.state.networks.collectors import read_collectors
 
-_Partition = tuple[str, str]
-"""The columns `socket` and `partition`: calls that supersede each other."""
+_SHORTEST_PAUSE = SECOND // 10
+_LONGEST_PAUSE = 60 * SECOND
+"""Limits of the time between two checks whether the previous winner of a partition has ended."""
 
 _WAITS = "reason = 'debounce' AND successor = '' AND socket = {0} AND partition = {1}"
 _SINCE = f"(SELECT since FROM held_call WHERE {_WAITS} ORDER BY seq"
@@ -80,6 +83,8 @@ def continue_due(
         return [], set()
     ended = _postpone_or_end(database, sockets, due, now)
     winners = _winners(database, ended)
+    _record_winners(database, winners)
+
     limited = [call for call in winners if call.limit_name]
     _await_executors(database, [call for call in winners if not call.limit_name])
     _await_places(database, sockets, limited)
@@ -90,7 +95,7 @@ def continue_due(
 
 def _postpone_or_end(
     database: Database, sockets: Mapping[QueueName, SocketSpec], due: Sequence[int], now: int
-) -> list[_Partition]:
+) -> list[Partition]:
     """Return the partitions of due rows whose wait has ended; postpone the rows of the others."""
     read = f"SELECT seq, socket, partition, successor FROM held_call WHERE {seq_in(database, due)}"
     partition_of = {
@@ -103,9 +108,34 @@ def _postpone_or_end(
         (socket, partition): debounce_end(sockets[socket].debounce, first, last)
         for socket, partition, first, last in arrivals
     }
+
+    # The pauses grow, because many partitions may wait for a long backlog.
+    for key in find_unfinished(database, [key for key, end in ends.items() if end <= now]):
+        ends[key] = now + min(max((now - ends[key]) // 4, _SHORTEST_PAUSE), _LONGEST_PAUSE)
+
     postponed = [(seq, ends[key]) for seq, key in partition_of.items() if ends[key] > now]
     set_numbers(database, "due_at = new.column2", postponed)
     return [key for key, end in ends.items() if end <= now]
+
+
+def supersede_outdated(database: Database, successors: Mapping[str, str]) -> None:
+    """Give successors to calls that have just been stored; the next `take` records them."""
+    mark = database.driver.parameter
+    supersede = (
+        f"UPDATE held_call SET successor = {mark}, due_at = 0"
+        f" WHERE call_id = {mark} AND reason <> 'ended' AND reason = 'debounce'"
+    )
+    for call_id, successor in successors.items():
+        database.execute(supersede, [successor, call_id])
+
+
+def _record_winners(database: Database, winners: Sequence[_Candidate]) -> None:
+    sent_at = _send_times(database, [call.seq for call in winners])
+    rows = [
+        Winner.of(call.call_id, (call.socket, call.partition), sent_at[call.seq])
+        for call in winners
+    ]
+    add_winners(database, rows)
 
 
 def _await_executors(database: Database, calls: Sequence[_Candidate]) -> None:
@@ -144,7 +174,7 @@ def _supersede_others(database: Database, winners: Sequence[_Candidate]) -> None
         database.execute(supersede, [winner.call_id, winner.socket, winner.partition])
 
 
-def _winners(database: Database, partitions: Sequence[_Partition]) -> list[_Candidate]:
+def _winners(database: Database, partitions: Sequence[Partition]) -> list[_Candidate]:
     """Return the call of each partition that was sent last, in the order of arrival.
 
     Each plug and each priority has a queue, and backlogs of several are stored in any order. Calls
@@ -153,14 +183,22 @@ def _winners(database: Database, partitions: Sequence[_Partition]) -> list[_Cand
     """
     candidates = list(map(_Candidate._make, look_up(database, _CANDIDATES, partitions)))
     counts = Counter((call.socket, call.partition) for call in candidates)
-    sent_at: dict[int, int] = {}
-    if rivals := [call.seq for call in candidates if counts[call.socket, call.partition] > 1]:
-        read = f"SELECT seq, since, message FROM held_call WHERE {seq_in(database, rivals)}"
-        for seq, since, text in database.execute(read).fetchall():
-            sent_at[seq] = _sent_at(database, HeldCallRow.message.python_value(text)) or since
+    rivals = [call.seq for call in candidates if counts[call.socket, call.partition] > 1]
+    sent_at = _send_times(database, rivals)
     candidates.sort(key=lambda call: (sent_at.get(call.seq, 0), call.seq))
     last_sent = {(call.socket, call.partition): call for call in candidates}
     return sorted(last_sent.values(), key=attrgetter("seq"))
+
+
+def _send_times(database: Database, rows: Sequence[int]) -> dict[int, int]:
+    """Return when the calls in these rows were sent."""
+    if not rows:
+        return {}
+    read = f"SELECT seq, since, message FROM held_call WHERE {seq_in(database, rows)}"
+    return {
+        seq: _sent_at(database, HeldCallRow.message.python_value(text)) or since
+        for seq, since, text in database.execute(read).fetchall()
+    }
 
 
 def _sent_at(database: Database, message: Message) -> int | None:

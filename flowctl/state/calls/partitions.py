@@ -71,7 +71,7 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import select, server_time
 from flowctl.state.db.traffic_tables import HeldCallRow
 from flowctl.state.networks.canvas_deletion import IS_KEPT
-lazy from flowctl.state.calls import debouncing
+lazy from flowctl.state.calls import debounce_winners, debouncing
 
 Sockets = Mapping[QueueName, SocketSpec]
 """The sockets of one processor, by `network.processor.socket`."""
@@ -196,8 +196,16 @@ class Partitions(Repository):
         ended = _ended_attempts(database, [call.message for call in calls], repeats)
         now = now or server_time(database)
         calls = [call for call in calls if (call.message.id, call.message.attempt) not in ended]
-        calls = in_inner_partitions(database, [_with_server_times(call, now) for call in calls])
+        calls = [_with_server_times(call, now) for call in calls]
+
+        successors: dict[str, str] = {}
+        if any(spec.debounce for spec in sockets.values()):
+            calls, successors = debounce_winners.sort_arrivals(database, calls)
+
+        calls = in_inner_partitions(database, calls)
         _insert_calls(database, sockets, calls, micros(now), sockets.keys() - paused)
+        if successors:
+            debouncing.supersede_outdated(database, successors)
         return {id_ for id_, _ in ended} - {call.message.id for call in calls}
 
     @reading

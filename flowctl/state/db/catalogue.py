@@ -910,6 +910,26 @@ HELD_CALL = Declaration(
     messages=Messages("call_id"),
 )
 
+DEBOUNCE_WINNER = Declaration(
+    table=traffic_tables.DebounceWinnerRow,
+    network=InFullName("socket"),
+    names={"socket": Name.FULL_SOCKET},
+    payloads=Payloads(("digest",)),  # a short value can be guessed from it
+    rights=Rights(
+        writes={
+            "operate": "DELETE",
+            "develop": "UPDATE (socket), DELETE",
+            "administer": "DELETE",
+            "agent": "INSERT, DELETE",
+            "scheduler": "DELETE",
+        },
+    ),
+    renaming=Renaming.FOLLOWS,
+    deletion=Deletion.PURGED,
+    retention=Retention.WITH_CALL,
+    backup=Backup.RESTORED,
+)
+
 _IS_HELD = (
     "EXISTS (SELECT 1 FROM held_call WHERE held_call.call_id = decision.call_id"
     " AND reason <> 'ended' AND reason = 'approval')"

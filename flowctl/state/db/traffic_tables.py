@@ -294,6 +294,16 @@ class HeldCallRow(Table):
         primary_key = False
 
 
+class DebounceWinnerRow(Table):
+    """Debounced calls that have passed their wait: the fields of `debounce_winners.Winner`."""
+
+    call_id = TextField(primary_key=True)
+    socket = TextField()
+    digest = TextField()
+    sent_at = TimeColumn()
+    successor = TextField()
+
+
 class DecisionRow(Table):
     """Decisions about the calls of approvals: the fields of `Decision`."""
 
