@@ -1,4 +1,4 @@
-"""Adds the URL `flowctl://` to kombu, and notices a sender in which another URL overrides it.
+"""Adds the URL `flowctl://` to kombu, and refuses the sends in which another URL overrides it.
 
 kombu has no entry point for transports, but loads those for serializers before Celery's first
 connection. It does so in every project whose environment has flowctl, so this module changes
@@ -6,33 +6,67 @@ nothing for an application whose settings do not name flowctl.
 """
 
 import sys
-from contextlib import suppress
+from importlib.util import find_spec
+from typing import Any
 
 from kombu.transport import TRANSPORT_ALIASES
 
 NO_SERIALIZER = (None, None, "application/x-flowctl")
 """What the entry point has to name; without an encoder and a decoder, kombu never uses it."""
+_SENDING = "celery.app.amqp"
+
+
+class _SendingFinder:
+    """Waits for the module by which Celery sends, which cannot be imported while kombu loads.
+
+    A signal would not do, because Celery only logs the errors of handlers.
+    """
+
+    @classmethod
+    def find_spec(cls, name: str, *_: Any) -> Any:
+        """Return a spec for that module which adds the check; None for any other module."""
+        if name != _SENDING:
+            return None
+
+        sys.meta_path.remove(cls)
+        spec: Any = find_spec(name)
+        execute = spec.loader.exec_module
+
+        def execute_and_check(module: Any) -> None:
+            execute(module)
+            _check_sends(module.AMQP)
+
+        spec.loader.exec_module = execute_and_check
+        return spec
+
+
+def _check_sends(amqp_class: Any) -> None:
+    from flowctl.portable.celery.other_brokers import checked, names_flowctl, overriding_url
+
+    create = amqp_class._create_task_sender  # noqa: SLF001
+
+    def create_checked(amqp: Any) -> Any:
+        def refuse(problem: str) -> None:
+            if names_flowctl(amqp.app) and not _is_worker():
+                from flowctl.errors import Misconfigured
+
+                raise Misconfigured(problem)
+
+        if problem := overriding_url(amqp.app):
+            refuse(problem)
+        return checked(create(amqp), amqp.app, refuse)
+
+    amqp_class._create_task_sender = create_checked  # noqa: SLF001
+
+
+def _is_worker() -> bool:
+    """Return whether this process runs tasks.
+
+    During a migration, Celery's workers finish their chains and retries on the old broker.
+    Executors have a separate check.
+    """
+    return bool(getattr(sys.modules.get("celery.app.trace"), "_localized", None))
+
 
 TRANSPORT_ALIASES.setdefault("flowctl", "flowctl.celery:Transport")
-
-
-def _check_first_send(**_details: object) -> None:
-    """Warn of overridden settings; with those, Celery itself never imports `flowctl.celery`."""
-    from celery import _state
-
-    before_task_publish.disconnect(_check_first_send)
-    if "flowctl.celery" in sys.modules:  # it watches each send
-        return
-    for app in list(_state._get_active_apps()):  # noqa: SLF001
-        settings = (app.conf["broker_url"], app.conf["broker_transport"])
-        if any(str(setting).startswith("flowctl") for setting in settings):
-            from flowctl.celery.other_connections import warn_if_overridden
-
-            warn_if_overridden(app)
-
-
-if "celery" in sys.modules:
-    with suppress(ImportError):  # Celery may be in the middle of importing its signals
-        from celery.signals import before_task_publish
-
-        before_task_publish.connect(_check_first_send)
+sys.meta_path.insert(0, _SendingFinder)

@@ -215,6 +215,10 @@ def celery() -> Iterator[str]:
         yield _effects("name", lists)
     yield "## Other features"
     yield _effects("feature", support.FEATURES)
+    yield "## Refused features"
+    yield "`plan` and `apply` refuse an application that has one of these features."
+    refused = [(feature, _text(reason)) for feature, reason in support.REFUSED.items()]
+    yield _table(("feature", "reason and remedy"), refused)
     yield "## Fields that differ"
     yield (
         "A test runs one application on Celery's worker with RabbitMQ and on flowctl, with the pools "

@@ -34,6 +34,8 @@ class ForkServer:
     def __init__(self) -> None:
         self.report: dict[str, Any] = {}
         """Entries for the head of READY."""
+        self.wire: Wire | None = None
+        """The connection to the worker; a forked executor finds its own in the same object."""
         self._mode = ""
         self._forker: Forker | None = None
         self._offer = ImportOffer({})
@@ -45,6 +47,7 @@ class ForkServer:
 
     def prepare(self, setup: dict[str, Any], wire: Wire, console: Console) -> None:
         """Before the import: note the state of the process."""
+        self.wire = wire
         self._mode = setup.get("fork", "")
         if self._mode in (FORK_ALWAYS, FORK_IF_EXPECTED):
             self._offer = ImportOffer(setup)

@@ -2,11 +2,9 @@
 
 from celery.signals import beat_init
 
-from flowctl.celery.other_connections import watch_sends
 from flowctl.celery.running_beat import skip_scheduled_entries
 from flowctl.celery.transport import Transport
 
 __all__ = ["Transport"]
 
 beat_init.connect(skip_scheduled_entries)
-watch_sends()

@@ -23,7 +23,7 @@ class Backend(RecordBackend):
     """The value of `result_backend`."""
 
     def __init__(self, app: Any, **options: Any) -> None:
-        # With such a URL, this is the first code of flowctl that a sender runs.
+        # Before the check of the send, which needs the client library of the other broker.
         if problem := overriding_url(app):
             raise Misconfigured(problem)
         super().__init__(app, **options)

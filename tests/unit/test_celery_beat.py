@@ -65,7 +65,7 @@ def sockets(app: Celery) -> tuple[dict[str, Any], list[str]]:
 
     remarks = add_schedules(app, processors.__getitem__, add_entry)
     values = {name: {"sockets": own} for name, own in processors.items()}
-    found = with_entries(values, entries, (), {}, pytest.fail)
+    found = with_entries(values, entries, (), {})
     return {f"{p}.{s}": keys for p in found for s, keys in found[p]["sockets"].items()}, remarks
 
 
@@ -421,3 +421,17 @@ def test_celery_beat_skips_what_flowctl_sends(settings, expected) -> None:
     for _ in range(3):
         service.scheduler.tick()
     assert sorted(sent) == expected
+
+
+@pytest.mark.parametrize(
+    ("settings", "socket"),
+    [
+        ({"beat_cron_starting_deadline": 30}, "celery.shop-add"),
+        ({"beat_cron_starting_deadline": 600}, "celery-beat.check"),
+        ({"accept_content": ["auth"]}, "celery-beat.check"),
+    ],
+)
+def test_celery_sends_what_needs_a_long_deadline_or_a_signature(settings, socket: str) -> None:
+    nightly = {"task": "shop.add", "schedule": crontab(0, 3)}
+    found, _ = sockets(application(beat_schedule={"nightly": nightly}, **settings))
+    assert [name for name, keys in found.items() if "payload" in keys] == [socket]

@@ -21,6 +21,7 @@ from flowctl.portable.celery.code_scan import scan_code
 from flowctl.portable.celery.command_lines import Command
 from flowctl.portable.celery.description import django_queues
 from flowctl.portable.celery.differences import differences
+from flowctl.portable.celery.refusals import refuse_lossy_features
 
 MOVED = {"broker_transport": "flowctl.celery:Transport", "result_backend": "flowctl://"}
 
@@ -99,7 +100,7 @@ def test_what_the_former_result_backend_did_is_named(monkeypatch) -> None:
 
 def test_settings_of_another_backend_keep_their_effect() -> None:
     settings = {"result_expires": 60, "redis_max_connections": 5}
-    assert subjects(application(**settings)) == ["result_expires", "redis_max_connections"]
+    assert subjects(application(**settings)) == ["redis_max_connections"]
     kept = application(result_backend="redis://localhost", **settings)
     assert subjects(kept) == ["another result backend (result_backend)"]
 
@@ -118,10 +119,9 @@ def test_django_tasks_are_listed_if_flowctl_runs_them(backend, expected, monkeyp
 def test_options_name_their_tasks_unless_a_setting_gives_them() -> None:
     app = application(task_default_priority=5)
     urgent = [app.task(nothing, name=name, shared=False, priority=9) for name in "abcde"]
-    batch = app.task(nothing, name="f", shared=False, Strategy="batches:strategy")
-    expected = ["task_default_priority, priority (a, b, c and 2 more)", "Strategy (f)"]
+    expected = ["task_default_priority, priority (a, b, c and 2 more)"]
     with pytest.warns(CDeprecationWarning, match="'priority' task attribute"):
-        assert subjects(app, *urgent, batch) == expected
+        assert subjects(app, *urgent) == expected
 
 
 def test_what_leaves_nothing_to_do_is_not_listed() -> None:
@@ -184,15 +184,45 @@ def test_extensions_queues_and_code_are_listed(tmp_path, monkeypatch) -> None:
     )
     assert subjects(app) == [
         "bootsteps (Probe)",
-        "revoke or purge in tasks (jobs.py)", "sends in worker signals (jobs.py)",
+        "revoke or purge in tasks (jobs.py)",
         "broadcast queues (all)", "exchanges (topics)", "queue arguments (news)",
         "active() (views.py)", "signal heartbeat_sent",
     ]  # fmt: skip
 
 
-def test_schedulers_that_would_not_run_are_listed() -> None:
+def refusal(app: Celery, *tasks: Any, commands: tuple[Command, ...] = ()) -> str:
+    try:
+        refuse_lossy_features(app, tasks, scan_code(), commands)
+    except LookupError as error:
+        return str(error).partition("), ")[0]
+    return ""
+
+
+def test_a_scheduler_that_would_not_run_is_refused_until_one_is_chosen(monkeypatch) -> None:
+    monkeypatch.delitem(sys.modules, "redbeat", raising=False)
     app = application(redbeat_redis_url="redis://127.0.0.1")
-    assert subjects(app) == ["RedBeat (redbeat_redis_url)"]
+    assert refusal(app) == "with RedBeat (redbeat_redis_url"
+
+    monkeypatch.setitem(sys.modules, "django_celery_beat.models", ModuleType("models"))
+    assert refusal(application()) == "with django-celery-beat (INSTALLED_APPS"
+    assert refusal(application(), commands=(Command("worker", {}),))
+    assert not refusal(application(), commands=(Command("beat", {}),))
+    assert not refusal(application(), commands=(Command("worker", {"beat": True}),))
+    assert not refusal(application(beat_scheduler="celery.beat:PersistentScheduler"))
+
+
+def test_a_task_that_expects_batches_is_refused() -> None:
+    app = application()
+    plain = app.task(nothing, name="plain", shared=False)
+    batch = app.task(nothing, name="batch", shared=False, Strategy="batches:strategy")
+    assert refusal(app, plain, batch) == "with the option Strategy (batch"
+
+
+@pytest.mark.parametrize("signal", ["ready", "process_init", "shutting_down", "process_shutdown"])
+def test_a_send_in_a_signal_is_refused_only_if_it_would_be_lost(signal: str, tmp_path) -> None:
+    code = f"import celery\n@worker_{signal}.connect\ndef handle(**_):\n    report.delay()"
+    (tmp_path / "jobs.py").write_text(code)
+    assert bool(refusal(application())) == ("shut" in signal)
 
 
 @pytest.mark.slow

@@ -75,33 +75,58 @@ def test_the_refusal_names_the_setting_with_its_namespace(namespace: str, name: 
     assert overriding_url(app).endswith(f"remove {name}")
 
 
-def test_a_task_over_another_connection_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+def waiting(queue: str) -> int:
+    return int(kombu.Connection("memory://").default_channel._size(queue))
+
+
+def test_a_send_over_another_connection_is_refused() -> None:
     app = application()
     with kombu.Connection("memory://one") as old:
-        first = app.send_task("shop.add", connection=old)
-        second = app.send_task("shop.add", producer=app.amqp.Producer(old))
-    expected = [f"the task shop.add[{sent.id}] was sent to memory:" for sent in (first, second)]
-    assert [text.partition("//")[0] for text in caplog.messages] == expected
+        for way in ({"connection": old}, {"producer": app.amqp.Producer(old)}):
+            with pytest.raises(Misconfigured, match=r"^shop\.add was not sent: the `connection`"):
+                app.send_task("shop.add", queue="connected", **way)
+    assert waiting("connected") == 0
 
 
-def test_a_variable_that_replaces_flowctls_url_is_reported(monkeypatch, caplog) -> None:
-    monkeypatch.setenv("CELERY_BROKER_URL", "memory://")
+@pytest.mark.parametrize("name", ["CELERY_BROKER_URL", "CELERY_BROKER_WRITE_URL"])
+def test_a_variable_that_replaces_flowctls_url_is_refused(name: str, monkeypatch) -> None:
+    monkeypatch.setenv(name, "memory://")
     app = Celery("shop", set_as_current=False, broker="flowctl://")
-    app.send_task("shop.add")
-    assert "check CELERY_BROKER_URL" in caplog.text
+    with pytest.raises(Misconfigured, match=f"was not sent: {name} leads to another broker"):
+        app.send_task("shop.add", queue="replaced")
+    assert waiting("replaced") == 0
     warnings = differences(app, [], CodeScan([], [], {CHORDS: []}, {}, {}, {}))
-    assert warnings[0].startswith("another transport (the variable CELERY_BROKER_URL)")
+    assert warnings[0].startswith("another transport (")
+
+
+def test_results_in_flowctl_need_its_broker() -> None:
+    app = Celery("shop", set_as_current=False, broker="memory://", backend="flowctl://")
+    with pytest.raises(Misconfigured, match="broker_url leads to another broker"):
+        app.send_task("shop.add")
+
+
+def test_a_second_application_keeps_its_broker() -> None:
+    assert application().amqp.send_task_message
+    Celery("mail", set_as_current=False, broker="memory://").send_task("mail.send", queue="second")
+    assert waiting("second") == 1
+
+
+def test_a_worker_of_celery_finishes_its_chains_on_the_old_broker(monkeypatch) -> None:
+    monkeypatch.setenv("CELERY_BROKER_URL", "memory://")
+    monkeypatch.setattr("celery.app.trace._localized", [{}, (), "celery@old"])
+    Celery("shop", set_as_current=False, broker="flowctl://").send_task("shop.add", queue="drained")
+    assert waiting("drained") == 1
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("broker", ["flowctl://", "memory://"])
-def test_a_sender_that_has_not_imported_flowctl_reports_the_variable(monkeypatch, broker) -> None:
+@pytest.mark.parametrize("first", ["pass", "from kombu import Queue"])
+def test_a_sender_that_has_not_imported_flowctl_refuses_the_variable(monkeypatch, first) -> None:
     monkeypatch.setenv("CELERY_BROKER_URL", "memory://")
-    sender = f"from celery import Celery; app = Celery(broker={broker!r}); app.send_task('add')"
+    sender = f"{first}; from celery import Celery; Celery(broker='flowctl://').send_task('add')"
     done = subprocess.run(
-        [sys.executable, "-c", sender], capture_output=True, text=True, check=True
+        [sys.executable, "-c", sender], capture_output=True, text=True, check=False
     )
-    assert ("remove CELERY_BROKER_URL" in done.stderr) == (broker == "flowctl://")
+    assert "Misconfigured: add was not sent: CELERY_BROKER_URL leads" in done.stderr
 
 
 def test_further_applications_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,6 +10,8 @@ import logging
 import os
 import signal
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import datetime
 from typing import Any, ClassVar
@@ -19,7 +21,7 @@ from celery.app import trace
 from celery.exceptions import NotRegistered
 from flowctl.portable.celery import beat
 from flowctl.portable.celery.command_lines import application_of
-from flowctl.portable.celery.entries import CHORD_TASK, FAILURE_TASK
+from flowctl.portable.celery.entries import FAILURE_TASK
 from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.messages import as_arguments
 from flowctl.portable.celery.names import APPLICATION_PREFIX, OTHER_TASKS, name_of
@@ -27,6 +29,7 @@ from flowctl.portable.celery.pools import pool_of
 
 from .. import greenlets
 from ..application import Application, Host, refuse_override
+from ..fork_server import fork_server
 from ..lifetime import lifetime
 from ..origins import may_act_for_running_call
 from ..running_call import current
@@ -34,12 +37,12 @@ from ..tasks import Task, describe, parameters_of
 from ..values import Fault, Outcome, read_input
 from . import remote_commands, results, transport
 from .backend import ExecutorBackend, StoredByTask
-from .guests import connect_applications
-from .task_requests import rejected_message, request_of
+from .guests import Guest, connect_applications
+from .outbox import SignalOutbox
+from .task_requests import OWN_TASKS, rejected_message, request_of
 from .task_run import SOFT_LIMIT, TaskRun
 from .worker import LOG_LEVEL, Worker
 
-_OWN_TASKS = (beat.TASK, CHORD_TASK, FAILURE_TASK)
 _received_log = logging.getLogger("celery.worker.strategy")
 _current: ContextVar[TaskRun | None] = ContextVar("flowctl_celery_task", default=None)
 
@@ -52,6 +55,8 @@ class CeleryApplication(Application):
     """The application of a processor; its worker starts when this is made."""
 
     _has_stopped = False
+    _in_signal: tuple[int, int] | None = None
+    """The process and the thread that run the handlers of a worker's start."""
     _only: ClassVar[TaskRun | None] = None
     """The running task if there is one at a time, for its threads.
 
@@ -75,7 +80,7 @@ class CeleryApplication(Application):
         self._limit_lifetime()
         if "loglevel" in options:
             os.environ[LOG_LEVEL] = logging.getLevelName(options["loglevel"])
-        self._worker = Worker(self.app, setup, options)
+        self._worker = Worker(self.app, setup, options, self._sending_in_signals)
         if setup.get("imports_only"):
             return
         self._worker.start(is_shared=host.is_shared)
@@ -100,15 +105,29 @@ class CeleryApplication(Application):
     def _prepare(self, app: Any) -> None:
         if not self._host.is_shared:  # the applications of a test are left alone
             connect_applications(self._running_for)
-        transport.install(app, self.running)
+        transport.install(app, self._sender)
         self.has_backend = results.install(app, self._stored)
         created_at = datetime.fromisoformat(self._host.setup["created_at"])
         self._records = beat.Records(ExecutorBackend(app, self._stored), created_at)
         beat.register(app, self._records, lambda: self.running("send").outbox.raise_refusal())
 
-    def _running_for(self, app: Any, purpose: str) -> TaskRun:
-        """Return the running call, unless a `Celery` object is meant for another network."""
-        run = self.running(purpose)
+    @contextmanager
+    def _sending_in_signals(self) -> Iterator[None]:
+        """Let this thread send tasks; the worker must send nothing but answers meanwhile."""
+        self._in_signal = _own_thread()
+        try:
+            yield
+        finally:
+            self._in_signal = None
+
+    def _sender(self, purpose: str) -> transport.Sender:
+        if self._in_signal and self._in_signal == _own_thread() and fork_server.wire:
+            return Guest(SignalOutbox(fork_server.wire, self.prefix))
+        return self.running(purpose)
+
+    def _running_for(self, app: Any, purpose: str) -> transport.Sender:
+        """Return the sender, unless a `Celery` object is meant for another network."""
+        run = self._sender(purpose)
         named = _named_network(app)
         place = self._host.setup["place"]
         original = os.environ.get("FLOWCTL_PARENT_IN_PRODUCTION") or place["network"].split("--")[0]
@@ -134,7 +153,7 @@ class CeleryApplication(Application):
             lifetime.limit(int(conf.worker_max_tasks_per_child or 0), most_kib << 10)
 
     def _stored(self) -> StoredByTask:
-        return self.running("use the result backend").stored
+        return self._sender("use the result backend").stored
 
     def _build_tracer(self, name: str, task: Any) -> None:
         # Through the module, where Sentry replaces the function.
@@ -168,7 +187,7 @@ class CeleryApplication(Application):
         if run is None or run.has_ended or os.getpid() != self._pid:
             message = (
                 f"cannot {purpose} outside of a task: while a module is imported, "
-                "in a worker signal, in a child process, "
+                "while a worker stops or forks, in a child process, "
                 "or in a thread that has outlived its task"
             )
             logging.getLogger("flowctl").error(message)  # background code often catches all errors
@@ -202,7 +221,7 @@ class CeleryApplication(Application):
             run.has_ended = True
             CeleryApplication._only = None
             _current.reset(token)
-            call["is_internal"] = request.type in _OWN_TASKS
+            call["is_internal"] = request.type in OWN_TASKS
 
     def _receive(self, run: TaskRun, request: Any) -> None:
         """Do what Celery's consumer does with a message; end the run if it cannot start."""
@@ -262,6 +281,10 @@ class CeleryTask(Task):
         """Run a call."""
         value = as_arguments(read_input(call, body), call, self._names)
         return self._application.run(value, call, body)
+
+
+def _own_thread() -> tuple[int, int]:
+    return os.getpid(), threading.get_ident()
 
 
 def _can_handle_soft_limit() -> bool:

@@ -12,15 +12,15 @@ from typing import Any
 
 from celery import Celery, _state
 from flowctl.portable.celery.beat import other_backend
-from flowctl.portable.celery.other_brokers import uses_flowctl
+from flowctl.portable.celery.other_brokers import names_flowctl
 
 from . import transport
 from .backend import ExecutorBackend, StoredByTask
 from .outbox import Outbox
 
 
-class _Guest:
-    """A call that is no task of Celery, as a sender."""
+class Guest:
+    """A sender that is no task of Celery: another call, or the handler of a worker signal."""
 
     def __init__(self, outbox: Outbox) -> None:
         self.outbox = outbox
@@ -29,7 +29,7 @@ class _Guest:
 
 def connect_guests(outbox: Callable[[str], Outbox]) -> None:
     """Connect the applications for calls that have only an outbox."""
-    connect_applications(lambda _app, purpose: _Guest(outbox(purpose)))
+    connect_applications(lambda _app, purpose: Guest(outbox(purpose)))
 
 
 def connect_applications(running: Callable[[Any, str], transport.Sender]) -> None:
@@ -41,17 +41,17 @@ def connect_applications(running: Callable[[Any, str], transport.Sender]) -> Non
     get_backend = Celery._get_backend  # noqa: SLF001
 
     def connection(app: Any, *args: Any, **options: Any) -> Any:
-        if "Connection" not in vars(app.amqp) and uses_flowctl(app):
+        if "Connection" not in vars(app.amqp) and names_flowctl(app):
             transport.install(app, partial(running, app))
         return connect(app, *args, **options)
 
     def backend(app: Any) -> Any:
-        if other_backend(app) or not uses_flowctl(app):
+        if other_backend(app) or not names_flowctl(app):
             return get_backend(app)
         return ExecutorBackend(app, lambda: running(app, "use the result backend").stored)
 
     Celery._connection = connection  # noqa: SLF001
     Celery._get_backend = backend  # noqa: SLF001
     for app in list(_state._get_active_apps()):  # noqa: SLF001
-        if app.configured and uses_flowctl(app):  # an import may have used it as a sender
+        if app.configured and names_flowctl(app):  # an import may have used it as a sender
             app._pool = app.amqp._producer_pool = app._backend_cache = None  # noqa: SLF001

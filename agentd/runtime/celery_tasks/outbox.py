@@ -228,3 +228,14 @@ class Outbox:
         fields = socket, "", message.delay(), body.decode(), message.priority, 0.0, task_id
         is_of_django = CELERY not in message.value
         return (*fields, task_id in self._flushed, (), is_of_django, "", self.is_immediate)
+
+
+class SignalOutbox(Outbox):
+    """The sends of a worker signal; each is committed at once, and starts a run."""
+
+    def __init__(self, wire: Wire, prefix: str) -> None:
+        super().__init__({"id": "", "wire": wire}, {}, prefix)
+
+    def add(self, message: TaskMessage | Enqueued) -> None:
+        """Send a task, or raise RuntimeError."""
+        self._commit_at_once([(message, encode(message.value).encode())])

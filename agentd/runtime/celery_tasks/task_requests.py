@@ -16,13 +16,23 @@ from typing import Any
 import kombu
 from celery import Task
 from celery.utils.imports import symbol_by_name
+from flowctl.portable.celery.entries import CHORD_TASK, FAILURE_TASK
 from flowctl.portable.celery.messages import CANVAS, CELERY, HEADERS, unpack_arguments
-from flowctl.portable.celery.names import task_id_of
-from flowctl.portable.celery.publishing import JSON, PERSISTENT, decode_body, untagged
+from flowctl.portable.celery.names import BEAT_TASK, task_id_of
+from flowctl.portable.celery.publishing import (
+    JSON,
+    PERSISTENT,
+    decode_body,
+    requires_signatures,
+    untagged,
+)
+from kombu.exceptions import ContentDisallowed
 
 from ..tasks import context_of
 from ..values import Fault
 
+OWN_TASKS = (BEAT_TASK, CHORD_TASK, FAILURE_TASK)
+"""The tasks that flowctl sends itself, and cannot sign."""
 _TAG = b'"__type__"'
 _class_named = lru_cache(maxsize=None)(symbol_by_name)
 
@@ -81,6 +91,10 @@ def _message_of(value: Any, call: dict[str, Any], app: Any) -> Any:
 
     context = context_of(call)
     headers = _headers(entry, call)
+    is_own = headers["task"] in OWN_TASKS and not any((canvas or {}).values())
+    if content_type == JSON and not is_own and requires_signatures(app):
+        raise ContentDisallowed("the application accepts only signed tasks")
+
     headers["argsrepr"] = headers["argsrepr"] or repr(tuple(args))[:1024]
     headers["kwargsrepr"] = headers["kwargsrepr"] or repr(kwargs)[:1024]
     if isinstance(headers["expires"], (int, float)):  # from the due time of a schedule

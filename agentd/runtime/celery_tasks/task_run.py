@@ -266,7 +266,7 @@ class TaskRun:
         request = self._request
         with logging_errors(request):
             report_loss(request, error)
-            request._context.update(dict.fromkeys(CANVAS))  # noqa: SLF001
+        request._context.update(dict.fromkeys(CANVAS))  # noqa: SLF001
         request.on_timeout(False, limit)
 
 

@@ -10,6 +10,8 @@ import logging
 import os
 import socket
 import sys
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any
@@ -43,8 +45,15 @@ class _Stderr:
 class Worker(WorkController):  # type: ignore[misc]
     """Celery's worker without its bootsteps; it also stands for the consumer and the pool."""
 
-    def __init__(self, app: Any, setup: dict[str, Any], options: dict[str, Any]) -> None:
-        """`options` are those of its command line."""
+    def __init__(
+        self,
+        app: Any,
+        setup: dict[str, Any],
+        options: dict[str, Any],
+        sending: Callable[[], AbstractContextManager[None]],
+    ) -> None:
+        """`options` are those of its command line; handlers can send tasks inside `sending`."""
+        self._sending = sending
         self.app = app
         self._setup = setup
         self._command = Command(WORKER, options)
@@ -79,18 +88,21 @@ class Worker(WorkController):  # type: ignore[misc]
                 self._redirect_prints()
             return
 
-        signals.celeryd_init.send(sender=name, instance=self, conf=app.conf, options={})
+        with self._sending():
+            signals.celeryd_init.send(sender=name, instance=self, conf=app.conf, options={})
         pool = pool_of(app.conf)
         self._take_settings(pool)
         self.task_consumer = SimpleNamespace(queues=self._queues())
-        signals.worker_init.send(sender=self)
+        with self._sending():
+            signals.worker_init.send(sender=self)
 
         may_redirect = False
         if not is_shared:
             # As in Celery, tasks in a pool of greenlets may wait for others.
             _state._set_task_join_will_block(pool not in GREEN)  # noqa: SLF001
             may_redirect = not self._set_up_logging()
-        signals.celeryd_after_setup.send(sender=name, instance=self, conf=app.conf)
+        with self._sending():
+            signals.celeryd_after_setup.send(sender=name, instance=self, conf=app.conf)
         if may_redirect:
             self._redirect_prints()
         self._warn_of_bootsteps()
@@ -100,7 +112,8 @@ class Worker(WorkController):  # type: ignore[misc]
         fork_server.serve(expects_forks=pool == "prefork" and not is_spawned, hooks=hooks)
         if not self.is_beat:
             app.loader.init_worker_process()
-            signals.worker_process_init.send(sender=self._process_sender)
+            with self._sending():
+                signals.worker_process_init.send(sender=self._process_sender)
 
     def _take_settings(self, pool: str) -> None:
         """Set the attributes that handlers read."""
@@ -155,7 +168,8 @@ class Worker(WorkController):  # type: ignore[misc]
         """Report once that tasks can run; a fork server does it for its executors."""
         if not (self._is_announced or self.is_beat):
             self._is_announced = True
-            signals.worker_ready.send(sender=self)
+            with self._sending():
+                signals.worker_ready.send(sender=self)
 
     def _before_fork(self) -> None:
         signals.worker_before_create_process.send(sender=self)

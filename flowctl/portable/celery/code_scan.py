@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from flowctl.portable.celery.support import CHORDS
+from flowctl.portable.celery.support import CHORDS, LATE_SENDS
 from flowctl.portable.celery.support_worker import COMMANDS, NAMES_OF_USES
 from flowctl.portable.django_settings import django_settings
 
@@ -44,8 +44,9 @@ _FEATURES = {
     "revoke or purge in tasks": _Feature(
         r"(?:\.revoke|\bcontrol\.purge)\(", decorator=r"\b(?:shared_)?task$"
     ),
-    "sends in worker signals": _Feature(
-        r"\.(?:delay|apply_async|send_task)\(", decorator=r"\b(?:worker|celeryd)_\w+\.connect$"
+    LATE_SENDS: _Feature(
+        r"\.(?:delay|apply_async|send_task)\(",
+        decorator=r"\bworker_(?:\w*shut\w+|before_create_process)\.connect$",
     ),
     "connections of kombu": _Feature(
         r"\bkombu\.(?:connection\.)?Connection\("

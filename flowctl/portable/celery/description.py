@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections import defaultdict
 from collections.abc import Iterable
+from datetime import timedelta
 from typing import Any
 
 from flowctl.portable.celery.code_scan import CodeScan, scan_code
@@ -20,6 +22,7 @@ from flowctl.portable.django_settings import django_settings
 from flowctl.portable.formats.function_signatures import signature_of
 
 _SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600}
+_DAY = 86400
 _QUEUE_SETTING = re.compile(r".*CELERY.*_QUEUE(?:_NAME)?")
 _SECRET = re.compile(r"(?i)(?:passw(?:or)?d|secret|token|api_?key|credentials?)$")
 _BROADCAST = "bcast."
@@ -31,7 +34,7 @@ def describe(target: str) -> dict[str, Any]:
     """Load an application as a worker does, and return what `discovery` reports of it.
 
     Raises:
-        LookupError: it has no tasks, or its senders would not reach flowctl.
+        LookupError: it has no tasks, or its senders would not reach flowctl, or it would lose work.
     """
     loaded = _load(target)
     app = loaded.app
@@ -69,6 +72,7 @@ def describe(target: str) -> dict[str, Any]:
         "entries": entries,
         "unrepeated_tasks": [task.name for task in tasks if not task.acks_late],
         "tasks_with_secrets": [task.name for task in tasks if _may_get_secrets(task)],
+        "result_seconds": _result_seconds(app),
         "module_files": code.module_files,
         "warnings": [text for text in warnings if not isinstance(text, Harmless)],
         "notes": [text for text in warnings if isinstance(text, Harmless)],
@@ -84,6 +88,15 @@ def _network(app: Any, target: str) -> dict[str, Any]:
     first_word = name_of(re.split("[:. ]", application_of(target))[0])
     settings_module = getattr(django_settings(), "SETTINGS_MODULE", None) or ""
     return {"network": default_name(target, settings_module), "former_network": first_word}
+
+
+def _result_seconds(app: Any) -> float:
+    """Return how long an application keeps results in flowctl; 0 for Celery's default of a day."""
+    if not str(app.backend_cls or app.conf.result_backend).startswith("flowctl"):
+        return 0.0
+    lifetime = app.conf.result_expires
+    seconds = lifetime.total_seconds() if isinstance(lifetime, timedelta) else float(lifetime or 0)
+    return 0.0 if seconds == _DAY else seconds or sys.float_info.max  # for ever
 
 
 def _add_tasks(layout: Layout, routed: dict[Any, str]) -> list[str]:
@@ -155,9 +168,10 @@ def _schedules_and_differences(
 ) -> list[str]:
     """Add the entries of beat and their processors; return what works differently in flowctl."""
     # They import Celery, whose absence `load` has to report.
-    from flowctl.portable.celery import differences, schedules
+    from flowctl.portable.celery import differences, refusals, schedules
 
     app = loaded.app
+    refusals.refuse_lossy_features(app, tasks, code, loaded.commands)
 
     def add_entry(entry: Any, keys: dict[str, Any]) -> None:
         task = app.tasks[entry.task]

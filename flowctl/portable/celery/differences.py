@@ -206,11 +206,6 @@ def _schedulers(app: Any) -> Iterator[tuple[str, list[str]]]:
     if any(base.__module__.startswith("redbeat.") for base in chosen.__mro__):
         has_url = any(key.lower().endswith("redbeat_redis_url") for key in settings)
         yield "RedBeat without its own URL", [] if has_url else ["broker_url"]
-    if beat.has_scheduler(app):
-        return
-    yield "RedBeat", settings or (["import redbeat"] if "redbeat" in sys.modules else [])
-    if "django_celery_beat.models" in sys.modules:
-        yield "django-celery-beat", ["INSTALLED_APPS"]
 
 
 def _queues(app: Any) -> Iterator[tuple[str, list[str]]]:

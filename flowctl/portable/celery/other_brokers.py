@@ -1,15 +1,13 @@
-"""The ways in which a task can reach another broker although the transport is flowctl's."""
+"""The ways in which a task can reach another broker although the settings name flowctl."""
 
 from __future__ import annotations
 
-import logging
 import os
 from collections.abc import Callable
 from typing import Any
 
 URL = "flowctl://"
 _URL_SETTINGS = ("broker_url", "broker_write_url", "broker_read_url")
-log = logging.getLogger("flowctl.celery")
 
 
 def uses_flowctl(app: Any) -> bool:
@@ -17,6 +15,15 @@ def uses_flowctl(app: Any) -> bool:
     if transport := app.conf.broker_transport:
         return "flowctl" in str(transport)
     return str(app.conf.broker_write_url).startswith(URL)
+
+
+def names_flowctl(app: Any) -> bool:
+    """Return whether an application uses flowctl, or would if no old URL were left.
+
+    The results of another broker's tasks never reach flowctl's result backend.
+    """
+    written = app.conf["broker_url"], app.backend_cls or app.conf["result_backend"]
+    return uses_flowctl(app) or any(str(url).startswith(URL) for url in written)
 
 
 def overriding_url(app: Any) -> str:
@@ -60,26 +67,32 @@ def scheme_with_transport(urls: Any) -> str:
     return scheme if separator and "+" in scheme else ""
 
 
-def watched(send: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap an application's `send_task_message` to log each task that goes to another broker."""
-    if send.__module__ == __name__:
-        return send
+def checked(
+    send: Callable[..., Any], app: Any, refuse: Callable[[str], None]
+) -> Callable[..., Any]:
+    """Wrap `send_task_message`, so that `refuse` gets a message before a send to another broker."""
 
-    def send_task_message(
-        producer: Any, name: str, message: Any, *args: Any, **options: Any
-    ) -> Any:
-        sent = send(producer, name, message, *args, **options)
-        connection = producer.connection
-        driver = connection.transport.driver_type
+    def send_task_message(producer: Any, name: str, *args: Any, **options: Any) -> Any:
+        driver = producer.connection.transport.driver_type
         if isinstance(driver, str) and driver != "flowctl":  # tests have mocks
-            task_id = message.properties.get("correlation_id")
-            log.warning(
-                "the task %s[%s] was sent to %s, where flowctl does not run it; "
-                "check CELERY_BROKER_URL, and use a connection of app.connection()",
-                name,
-                task_id,
-                connection.as_uri(),
-            )
-        return sent
+            refuse(_problem(app, name))
+        return send(producer, name, *args, **options)
 
     return send_task_message
+
+
+def _problem(app: Any, task: str) -> str:
+    """Return why a task would go to another broker, and the remedy."""
+    is_write_url = app.conf.broker_write_url != app.conf.broker_url
+    setting = _written_name(app, "broker_write_url" if is_write_url else "broker_url")
+    if uses_flowctl(app):
+        cause = "the `connection` or `producer` of the send leads"
+        remedy = "omit that option"
+    else:
+        cause = f"{setting} leads"
+        remedy = f'set it to "{URL}"'
+
+    return (
+        f"{task} was not sent: {cause} to another broker, although the application names flowctl; "
+        f"{remedy}, or use a separate Celery object for the other broker"
+    )

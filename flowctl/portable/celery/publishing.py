@@ -90,6 +90,11 @@ def priority_in(app: Any, number: Any) -> str:
     return priority_of(int(number), app.conf.task_default_priority, is_redis=is_redis)
 
 
+def requires_signatures(app: Any) -> bool:
+    """Return whether an application runs only signed tasks, as after `setup_security`."""
+    return list(app.conf.accept_content or ()) == ["auth"]
+
+
 def time_of(text: str, app: Any) -> datetime:
     """Return the time in the header `eta` or `expires`."""
     return maybe_make_aware(maybe_iso8601(text), app.timezone)  # type: ignore[no-any-return]

@@ -12,17 +12,20 @@ from contextlib import suppress
 from typing import Any
 
 from celery import Task, signals
+from celery.schedules import crontab
 from flowctl.portable.celery import beat
 from flowctl.portable.celery.beat_times import times_of
 from flowctl.portable.celery.differences import first_names
 from flowctl.portable.celery.handlers import has_handlers
 from flowctl.portable.celery.messages import BEAT_ENTRY, pack_arguments
-from flowctl.portable.celery.publishing import parameters_of, priority_in
+from flowctl.portable.celery.publishing import parameters_of, priority_in, requires_signatures
 from flowctl.portable.celery.support import Harmless
 
 _OPTIONS = {"queue", "exchange", "routing_key", "expires", "priority", "headers"}
 """The options of an entry that a schedule can express."""
 _OF_PUBLISHING = (signals.before_task_publish, signals.after_task_publish, signals.task_sent)
+_SKIPPED_AFTER = 30
+"""Seconds after which `catchup: skip` omits a due time."""
 SocketsOf = Callable[[str], "dict[str, Any]"]
 AddEntry = Callable[[Any, "dict[str, Any]"], None]
 
@@ -76,7 +79,14 @@ def _reason_for_code(app: Any, entry: Any) -> str:
         return "a task that overrides apply_async"
     if handled := [signal.name for signal in _OF_PUBLISHING if has_handlers(signal)]:
         return f"a handler of {handled[0]}"
-    return _reason_in_message(entry)
+    return _reason_in_settings(app, entry) or _reason_in_message(entry)
+
+
+def _reason_in_settings(app: Any, entry: Any) -> str:
+    if requires_signatures(app):
+        return "signed messages"
+    is_long = (app.conf.beat_cron_starting_deadline or 0) > _SKIPPED_AFTER
+    return "beat_cron_starting_deadline" if is_long and isinstance(entry.schedule, crontab) else ""
 
 
 def _reason_in_message(entry: Any) -> str:

@@ -40,16 +40,19 @@ _EVENTS = (
 )
 _SPAWN = "with `spawn`, executors are not forked, and each imports the application"
 _NO_WORKER = "no effect: Celery's worker does not run"
-_EXPIRES = "no effect: results are kept as long as calls; set that with `flowctl gc --keep`"
+_EXPIRES = Unlisted(
+    "results are kept as long as calls, which `flowctl gc --keep` sets; "
+    "`apply` refuses a result_expires above that time"
+)
 _OTHER_STORE = Unlisted("no effect: it configures other result backends")
 OF_OWN_BACKEND = (_EXPIRES, _OTHER_STORE)
 """The effects that do not apply to an application with another result backend."""
 
 SETTINGS = {
     "accept_content result_accept_content enable_utc timezone imports include": SAME,
-    "security_*": (
-        "a task in plain JSON runs without a signature, whatever accept_content says; "
-        "limit who may send with `flowctl user`"
+    "security_*": Unlisted(
+        "with the serializer `auth`, an unsigned task is rejected; so are the calls of webhooks, "
+        "of `flowctl send` and of schedules in a recipe"
     ),
     "beat_schedule beat_scheduler beat_max_loop_interval broker_transport": SAME,
     "task_always_eager": (
@@ -90,9 +93,8 @@ SETTINGS = {
     "result_backend_* result_exchange* result_persistent result_chord_retry_interval "
     "arangodb_* azureblockblob_* cache_* cassandra_* cosmosdbsql_* couchbase_* database_* "
     "elasticsearch_* gcs_* mongodb_* redis_* s3_*": _OTHER_STORE,
-    "beat_cron_starting_deadline": (
-        "a crontab that is over 30 s late is skipped, whatever the deadline; "
-        "to run such a time, give the task `catchup: once` in a recipe"
+    "beat_cron_starting_deadline": Unlisted(
+        "a deadline below 30 s counts as 30 s; with a longer one, celery-beat.check sends crontabs"
     ),
     (
         "beat_schedule_filename beat_sync_every beat_enable_remote_control beat_remote_control_*"
@@ -149,10 +151,7 @@ TASK_OPTIONS = {
     ),
     "priority": SETTINGS["task_default_priority task_queue_max_priority"],
     "compression": _COMPRESSED,
-    "Strategy": (
-        f"{_NO_WORKER}, so each message is one call; "
-        "for celery-batches, give the task `batch` in a recipe"
-    ),
+    "Strategy": Unlisted("`apply` refuses a task with another strategy"),
 }
 
 COMMAND_OPTIONS = {
@@ -206,11 +205,6 @@ FEATURES = {
         "a send fails if its queue is not applied; "
         "give --celery the worker's command line with all queues in -Q"
     ),
-    "django-celery-beat": (
-        "the entries in its tables do not run; give --celery the command line of beat too, "
-        "or set beat_scheduler"
-    ),
-    "RedBeat": 'the entries in Redis do not run; set beat_scheduler = "redbeat.RedBeatScheduler"',
     "RedBeat without its own URL": (
         "it keeps its entries in the old broker; keep that Redis, and name it in redbeat_redis_url"
     ),
@@ -228,10 +222,6 @@ FEATURES = {
     "revoke or purge in tasks": (
         "purge raises RuntimeError, and so does revoke if the agent has an account; "
         "do it in a sender"
-    ),
-    "sends in worker signals": (
-        "they raise RuntimeError, which Celery only logs; send from a schedule, "
-        "or after `flowctl apply`"
     ),
     "argsrepr in headers": (
         "records and screens still show the arguments; "
@@ -275,6 +265,22 @@ FEATURES = {
     ),
 }
 """In the order of the warnings: what can lose work comes first."""
+STRATEGY = "the option Strategy"
+LATE_SENDS = "sends in signals of a shutdown or fork"
+_NAME_SCHEDULER = (
+    "set beat_scheduler, or give --celery the command line of beat too; "
+    'if you do not use it, set beat_scheduler = "celery.beat:PersistentScheduler"'
+)
+REFUSED = {
+    "django-celery-beat": f"the entries in its tables would not run; {_NAME_SCHEDULER}",
+    "RedBeat": f"the entries in Redis would not run; {_NAME_SCHEDULER}",
+    STRATEGY: (
+        "a task of celery-batches would get one message instead of a list; "
+        "make it the task of an App with `batch`"
+    ),
+    LATE_SENDS: ("the sent tasks would be lost; send them from worker_ready or from a schedule"),
+}
+"""The features with which `apply` refuses an application."""
 UNKNOWN = (
     "unknown to this version of flowctl; "
     "it has no effect if only Celery's worker or broker reads it"

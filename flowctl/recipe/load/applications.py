@@ -169,9 +169,7 @@ def _with_schedules(recipe: Values, application: Application) -> Mapping[str, Va
     applied = application.applied(recipe.get("network", ""))
     given = recipe.get("processors", {})
     declared = {name: values.get("sockets", {}) for name, values in given.items()}
-    return with_entries(
-        application.processors, application.entries, applied, declared, application.warn
-    )
+    return with_entries(application.processors, application.entries, applied, declared)
 
 
 class _Merge:

@@ -7,16 +7,17 @@ has its name.
 
 import json
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from msgspec import Struct
 
+from flowctl.errors import Refused
 from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.schedule import Schedule
 from flowctl.portable.celery.messages import BEAT_ENTRY, CELERY
-from flowctl.portable.celery.names import name_of
+from flowctl.portable.celery.names import BEAT_PROCESSOR, name_of
 
 Sockets = dict[str, dict[str, Any]]
 """The sockets of a processor, as in a recipe."""
@@ -52,14 +53,16 @@ def with_entries(
     entries: Sequence[BeatEntry],
     applied: Sequence[ProcessorSpec],
     declared: Mapping[str, Sockets],
-    warn: Callable[[str], None],
 ) -> dict[str, dict[str, Any]]:
     """Return the processors of an application with its entries.
 
     `declared` are the sockets in the recipe, by processor.
+
+    Raises:
+        Refused: an entry would run twice, or although it is paused.
     """
     sockets = {name: dict(values["sockets"]) for name, values in processors.items()}
-    new = _place_declared(entries, declared, sockets, warn)
+    new = _place_declared(entries, declared, sockets)
     names = {name for processor_sockets in declared.values() for name in processor_sockets}
 
     former = [old for old in _schedules(applied) if not _is_scheduled(old, sockets)]
@@ -73,23 +76,33 @@ def with_entries(
     for entry in new:
         used = {name for processor, name in taken if processor == entry.processor}
         processor_sockets = sockets[entry.processor]
-        processor_sockets[_new_name(entry, processor_sockets, used, names)] = entry.keys
+        is_paused = any(old.schedule.paused and _may_be_same(entry, old) for old in former)
+        keys = {**entry.keys, "paused": True} if is_paused else entry.keys
+        processor_sockets[_new_name(entry, processor_sockets, used, names)] = keys
 
-    for old in _schedules(applied):
-        if old.schedule.paused and CELERY in old.payload and not _is_scheduled(old, sockets):
-            warn(
-                f"the paused schedule of {socket_name(old.processor, old.name)} is removed; "
-                "if its entry has only moved, pause it again"
-            )
-
+    _refuse_lost_pauses(former, sockets.get(BEAT_PROCESSOR, {}))
     return {name: {**values, "sockets": sockets[name]} for name, values in processors.items()}
+
+
+def _refuse_lost_pauses(former: Sequence[_Applied], of_beat: Sockets) -> None:
+    """Refuse to give a paused entry to the task of beat, which cannot pause single entries."""
+    payloads = (keys["payload"] for keys in of_beat.values() if "payload" in keys)
+    for names in (payload["names"] for payload in payloads):
+        for old in former:
+            # Without names, a scheduler class sends all entries.
+            if old.schedule.paused and old.entry and (names is None or old.entry in names):
+                raise Refused(
+                    f'the entry "{old.entry}" of beat_schedule is paused, '
+                    f"but {BEAT_PROCESSOR} would send it",
+                    remedy="first apply the application without the entry, or resume it: "
+                    f"flowctl schedule resume {socket_name(old.processor, old.name)}",
+                )
 
 
 def _place_declared(
     entries: Sequence[BeatEntry],
     declared: Mapping[str, Sockets],
     sockets: Mapping[str, Sockets],
-    warn: Callable[[str], None],
 ) -> list[BeatEntry]:
     """Give entries the sockets whose payload in the recipe names them; return the other entries.
 
@@ -103,14 +116,14 @@ def _place_declared(
             continue
         is_other_queue = scheduled.processor in sockets and scheduled.processor != entry.processor
         if is_other_queue or not _may_use(entry, scheduled.name, sockets[entry.processor]):
-            warn(
-                f'the entry "{entry.name}" of beat_schedule runs twice, because it cannot use '
-                f"{socket_name(scheduled.processor, scheduled.name)}; "
-                "remove that schedule from the recipe"
+            raise Refused(
+                f'the entry "{entry.name}" of beat_schedule would run twice, because it cannot use '
+                f"{socket_name(scheduled.processor, scheduled.name)}",
+                remedy="remove that schedule from the recipe",
             )
-        else:
-            sockets[entry.processor][scheduled.name] = entry.keys
-            left.remove(entry)
+
+        sockets[entry.processor][scheduled.name] = entry.keys
+        left.remove(entry)
         free.remove(scheduled)
 
     return left

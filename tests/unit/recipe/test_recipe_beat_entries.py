@@ -5,9 +5,10 @@ from itertools import permutations
 
 import pytest
 
+from flowctl.errors import Refused
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.applications import Application
-from flowctl.recipe.load.beat_entries import BeatEntry
+from flowctl.recipe.load.beat_entries import BeatEntry, with_entries
 from flowctl.recipe.load.parse import parse
 
 RECIPE = "network: shop\nsource: {project: ., celery: shop}\n"
@@ -27,9 +28,9 @@ def of_release_050(found: BeatEntry) -> BeatEntry:
     return BeatEntry(found.name, found.processor, {**found.keys, "payload": payload})
 
 
-def network(entries, applied: NetworkSpec | None = None, more="", warn=pytest.fail) -> NetworkSpec:
+def network(entries, applied: NetworkSpec | None = None, more="") -> NetworkSpec:
     present = applied.processors if applied else ()
-    found = Application(PROCESSORS, {}, warn, entries=entries, applied=lambda _: present)
+    found = Application(PROCESSORS, {}, pytest.fail, entries=entries, applied=lambda _: present)
     return parse(RECIPE + more, folder="/shop", discover=lambda _: found)
 
 
@@ -83,12 +84,23 @@ def test_a_recipe_can_name_the_socket_of_any_new_entry() -> None:
 
 
 @pytest.mark.parametrize("change", [{"queue": "mail"}, {"priority": "high"}])
-def test_a_pause_that_cannot_follow_its_entry_is_reported(change) -> None:
-    warnings: list[str] = []
-    found = network([entry("a", **change)], network([entry("a", paused=True)]), "", warnings.append)
+def test_a_pause_follows_its_entry_to_another_socket(change) -> None:
+    applied = network([entry("a", paused=True), entry("b")])
+    found = network([entry("a", **change), entry("b", **change)], applied)
     assert sockets(found)["a"].endswith(".a")
-    (warning,) = warnings
-    assert warning.startswith("the paused schedule of celery.job is removed")
+    owners = (own for processor in found.processors for own in processor.sockets)
+    assert [own.name for own in owners if own.schedule and own.schedule.paused] == ["a"]
+
+
+@pytest.mark.parametrize("names", [["a"], None])
+def test_a_paused_entry_is_not_given_to_the_task_of_beat(names: list[str] | None) -> None:
+    processors = {
+        **PROCESSORS,
+        "celery-beat": {"sockets": {"check": {"payload": {"names": names}}}},
+    }
+    assert with_entries(processors, [], network([entry("a")]).processors, {})
+    with pytest.raises(Refused, match='the entry "a" of beat_schedule is paused'):
+        with_entries(processors, [], network([entry("a", paused=True)]).processors, {})
 
 
 def exported(found: BeatEntry, socket: str) -> str:
@@ -105,7 +117,6 @@ def test_an_entry_has_the_socket_whose_payload_names_it(name: str, socket: str) 
     assert sockets(found)["billing"] == f"celery.{socket}"
 
 
-def test_a_declared_entry_that_has_moved_to_another_queue_is_reported() -> None:
-    warnings: list[str] = []
-    network([entry("a", queue="mail")], None, exported(entry("a"), "old"), warnings.append)
-    assert 'the entry "a" of beat_schedule runs twice' in warnings[0]
+def test_a_declared_entry_that_has_moved_to_another_queue_is_refused() -> None:
+    with pytest.raises(Refused, match='the entry "a" of beat_schedule would run twice'):
+        network([entry("a", queue="mail")], None, exported(entry("a"), "old"))
