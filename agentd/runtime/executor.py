@@ -25,6 +25,12 @@ def load(name: str) -> types.ModuleType:
     return importlib.import_module(f"{PACKAGE}.{name}")
 
 
+def prepare_child() -> None:
+    """Let a process that a task has started import flowctl and Django as the task does."""
+    load("authoring").provide_flowctl()
+    load("django_data").follow_settings()
+
+
 if __name__ == "__main__":
     sys.path[:] = [path for path in sys.path if path != FOLDER]
     if sys.argv[1] == "exec":
@@ -38,9 +44,9 @@ if __name__ == "__main__":
 elif __name__ == "__child__":  # a Python of an environment that the agent built, started by a task
     _folders = os.environ.get("FLOWCTL_IMPORT_PATH", "").split(os.pathsep)
     sys.path[:0] = [folder for folder in _folders if folder and folder not in sys.path]
-    load("authoring").provide_flowctl()
+    prepare_child()
 elif __name__ == "__mp_main__":  # a process that multiprocessing started for the user's code
-    load("authoring").provide_flowctl()
+    prepare_child()
 elif __name__ == "__process__":  # the same a little later; see `child_processes.py`
-    load("authoring").provide_flowctl()
+    prepare_child()
     preparation = load("child_processes").prepare(**globals()["parent"])

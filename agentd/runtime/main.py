@@ -17,6 +17,7 @@ from .authoring import provide_flowctl
 from .call_usage import meter
 from .child_processes import prepare_processes
 from .console import Console
+from .django_data import follow_settings, note_copy
 from .failed_frames import release_locals
 from .failures import failure_of
 from .fork_server import fork_server
@@ -51,6 +52,7 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
     activate_environment()
     _set_variables(setup)
     provide_flowctl()
+    follow_settings()
     if setup["kind"] == "command":
         from .programs import Command  # its imports take time
 
@@ -78,6 +80,8 @@ def _set_variables(setup: dict[str, Any]) -> None:
     """Set variables that show tasks and their programs the code, packages, network and folder."""
     if place := setup.get("place"):
         os.environ["FLOWCTL_PARENT_NETWORK"] = place["network"]
+    if copy := setup.get("copy"):
+        note_copy(**copy)
     paths = os.pathsep.join(setup.get("paths") or [])
     if setup.get("packages"):  # in a container
         prepend("PATH", f"{setup['packages']}/bin")

@@ -48,7 +48,7 @@ from flowctl.base.clock import Clock
 from flowctl.errors import Misconfigured
 from flowctl.model.calls.values import MAX_RESULT
 from flowctl.model.cluster.placement import Assignment
-from flowctl.model.networks.flow import Argument, ProcessorSpec, SourceKind, Task
+from flowctl.model.networks.flow import Argument, ProcessorSpec, Source, SourceKind, Task
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.services.control import Control
 
@@ -247,6 +247,7 @@ def start_process(
     own = {
         "scratch": scratch,
         "is_executor": True,
+        "copy": _copy_of(spec.source),
         "temporary": place.parent if place else "",
     }
     setup = setup_of(assignment, identity) | own | _shared_paths(spec, identity, options)
@@ -281,6 +282,12 @@ def _shared_import_path(spec: ProcessorSpec, identity: Identity, options: Proces
     inputs = queues, code, options.python, sorted(options.env.items())
     digest = hashlib.blake2b(repr(inputs).encode(), digest_size=16).hexdigest()
     return str(Path(identity.status).with_name(f"import-{digest}"))
+
+
+def _copy_of(source: Source) -> dict[str, str] | None:
+    """Return the folder of the code in a copy, and the folder that was uploaded; None in place."""
+    is_copy = source.kind in (SourceKind.GIT, SourceKind.PROJECT)
+    return {"inner": source.path, "original": source.project} if is_copy else None
 
 
 def _shared_paths(

@@ -20,6 +20,7 @@ from pathlib import PurePath
 from types import MappingProxyType
 from typing import Any
 
+from flowctl.portable.django.data_paths import is_within, media
 from flowctl.portable.django_settings import django_settings
 from flowctl.portable.formats.dictionaries import DICTS
 
@@ -60,7 +61,20 @@ def setting_fields(project: str) -> dict[str, Any]:
             portable = rest.replace(project, "").encode(errors="replace")
             values.add((f"{name}.rest", hashlib.sha256(portable).hexdigest()))
 
+    shared = _shared_folders(project)
+    paths = {
+        name: path
+        for name, path in paths.items()
+        if not any(is_within(path, top) for top in shared)
+    }
     return {"settings": list(values), "path_settings": paths}
+
+
+def _shared_folders(project: str) -> list[str]:
+    """Return Django's folders of media in a project, which executors keep out of its copy."""
+    django = django_settings()
+    folders = [one.path for one in media(vars(django._wrapped))] if django is not None else []  # noqa: SLF001
+    return [top for top in folders if is_within(top, project) and not is_within(os.getcwd(), top)]
 
 
 def _settings(modules: dict[str, Any]) -> Iterator[tuple[str, Any]]:

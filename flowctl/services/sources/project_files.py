@@ -159,7 +159,7 @@ def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]
     ):
         yield (
             f"functions get a copy of the database {first_of(databases)}; to share it, "
-            "list it in .gitignore and open it by an absolute path"
+            "list it in .gitignore, and open it by an absolute path or through Django"
         )
 
 

@@ -220,8 +220,6 @@ def test_the_plan_of_an_upload_names_the_settings_that_point_into_the_copy(
     (recipe,) = python_flows.read("r.yaml")
     (text,) = (text for text in recipe.warnings if "point into a copy" in text)
     assert text.partition(": ")[2].partition(";")[0].split(", ") == [
-        "MEDIA_ROOT (media)",
-        "STORAGES.default.OPTIONS.location (private)",
         "beat_schedule_filename (beat.db)",
         "DATABASE_URL (shop.db)",
         "reports (reports)",
