@@ -59,10 +59,7 @@ def divide(
     if not named:
         return [payload(None if given.value is OMITTED else given.value)], options
     arguments = _with_positional(socket, given.value, named)
-    payloads = [payload(value, argument=name) for name, value in arguments.items()]
-    if warning := parameters.incomplete_call_warning(control, socket, arguments):
-        warn_sender(warning)
-    return payloads, options
+    return [payload(value, argument=name) for name, value in arguments.items()], options
 
 
 def _is_for_function(control: Control, socket: Socket, given: Invocation, name: str) -> bool:

@@ -12,6 +12,7 @@ from flowctl.client.values import payload, value_of
 from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Call
 from flowctl.model.local_run import Ending, LocalRunRequest, SocketInputs
+from flowctl.model.networks.default_rules import with_default_rules
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.portable.tasks.app import App
 from flowctl.services.control import Control, open_control
@@ -72,7 +73,7 @@ def read(
     They are read for the cluster of `control`. For `warns`, see `recipes.plan`.
     """
     if isinstance(recipe, NetworkSpec) and not variables:
-        return [recipe_reading.from_spec(recipe)]
+        return [recipe_reading.from_spec(with_default_rules(recipe))]
 
     texts = {name: _variable_text(name, value) for name, value in (variables or {}).items()}
     return python_flows.read(recipe, variables=texts, control=control, warns=warns)

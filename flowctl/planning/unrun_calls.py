@@ -283,7 +283,12 @@ def timed_out(
             f"no value for {' and '.join(missing) or 'another argument'} within "
             f"{duration(join.timeout)}"
         ),
-        details={"argument": argument, "missing": missing, "by": join.by, "value": value.field},
+        details={
+            "argument": argument,
+            "missing": missing,
+            "by": join.declared.by,
+            "value": value.field,
+        },
     )
     message = structs.replace(message, argument=argument)
     return outcome(UnrunCall(message=message, destination=destination, failure=failure), at)[0]

@@ -87,6 +87,7 @@ def test_a_send_explains_the_ids_of_its_arguments(shop: Command) -> None:
     assert "the task runs once" in answer.err
 
 
-def test_a_send_that_lacks_an_argument_warns(shop: Command) -> None:
+def test_a_send_that_lacks_an_argument_is_refused(shop: Command) -> None:
     answer = shop("send", "a.go", "--arg", "y=1")
-    assert (answer.code, "warning: this call of a.go lacks x" in answer.err) == (0, True)
+    assert answer.code == exit_codes.BAD_INPUT
+    assert "nothing was sent: this call of a.go lacks x" in answer.err

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from flowctl import CallFailed, Flow, TimedOut
+from flowctl.errors import InvalidInput
 from tests.support.cluster import TIMEOUT, Cluster, until
 from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
@@ -110,15 +111,15 @@ def test_the_steps_of_a_call_add_up_to_its_time(shop: Flow, cluster: Cluster) ->
 
 
 def test_keyword_arguments_form_one_call_and_are_not_joined_with_others(shop: Flow) -> None:
-    with pytest.warns(UserWarning, match="lacks right, which no plug fills"):
+    with pytest.raises(InvalidInput, match="lacks right"):
         shop.store.add.send(left="of somebody else")
     assert shop.store.add(scale=3, left=1, right=2, timeout=TIMEOUT) == [1, 2, 3]
     assert shop.store.add(right=2, left=1, timeout=TIMEOUT) == [1, 2]
-    with pytest.raises(CallFailed, match='no argument "lef"'), pytest.warns(match="lacks left"):
-        shop.store.add(lef=1, right=2, timeout=TIMEOUT)
+    with pytest.raises(CallFailed, match='no argument "lef"'):
+        shop.store.add(lef=1, left=1, right=2, timeout=TIMEOUT)
     assert shop.store.add(1, right=2, timeout=TIMEOUT) == [1, 2]
-    with pytest.warns(UserWarning, match="lacks left"):
-        assert shop.store.add(right="mine", timeout=TIMEOUT) == ["of somebody else", "mine"]
+    with pytest.raises(InvalidInput, match="lacks left"):
+        shop.store.add(right="mine", timeout=TIMEOUT)
 
 
 @pytest.mark.parametrize(

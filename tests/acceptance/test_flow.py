@@ -71,8 +71,10 @@ def cluster(request: pytest.FixtureRequest) -> Cluster:
 
 def test_zip_joins_two_plugs(cluster: Cluster) -> None:
     with stage(cluster, "joins") as net:
+        code = net.code_processor(JOINS, "left", "right")
+        code["sockets"]["pair"] = {"join": "zip"}
         net.apply(
-            {"a": net.code_processor(JOINS, "left", "right", "pair")},
+            {"a": code},
             [
                 {"from": "a.left", "to": "a.pair", "argument": "a"},
                 {"from": "a.right", "to": "a.pair", "argument": "b"},
@@ -98,7 +100,7 @@ def test_gathers_nest_and_omit_failed_values(cluster: Cluster) -> None:
             [
                 "a.groups -> a.items",
                 "a.items -> a.work",
-                {"from": "a.work", "to": "a.group", "gather": "a.items"},
+                {"from": "a.work", "to": "a.group", "gather": "a.items", "on_failure": "omit"},
                 {"from": "a.group", "to": "a.total", "gather": "a.groups"},
             ],
         )

@@ -22,6 +22,7 @@ def brittle(n):
     raise ValueError(n)
 """
 )
+BY_RUN = {"join": {"by": "run"}}
 
 
 @pytest.fixture(scope="module", params=BACKENDS)
@@ -34,7 +35,7 @@ def billing(cluster: Cluster) -> Iterator[Stage]:
     """The network that receives from another one."""
     with stage(cluster, "billing") as made:
         sockets = {"step": "step", "gated": {"task": "gated", "queue": {"max_length": 20}}}
-        price = {**made.code_processor(CODE), "sockets": {**sockets, "pair": "pair"}}
+        price = {**made.code_processor(CODE), "sockets": {**sockets, "pair": BY_RUN}}
         made.apply(
             {"price": price, "log": made.code_processor(CODE, "step")}, ["price.step -> log.step"]
         )
@@ -47,7 +48,7 @@ def shop(cluster: Cluster, billing: Stage) -> Iterator[Stage]:
     with stage(cluster, "shop") as made:
         till = made.code_processor(CODE, "step", "gated", "brittle")
         made.apply(
-            {"till": till, "mail": made.code_processor(CODE, "pair")},
+            {"till": till, "mail": made.code_processor(CODE) | {"sockets": {"pair": BY_RUN}}},
             [
                 "till.step -> billing/price.step",
                 {"from": "till.step", "to": "billing/price.pair", "argument": "left"},

@@ -248,7 +248,7 @@ def test_schema_passes_valid_values(cluster: Cluster) -> None:
 def test_a_socket_that_waits_for_all_gets_the_values_in_order(cluster: Cluster) -> None:
     with stage(cluster, "waits") as net:
         code = net.code_processor(CODE, "left", "right", "third", "all_of")
-        code["sockets"]["all_of"] = {"task": "all_of", "wait": "all"}
+        code["sockets"]["all_of"] = {"task": "all_of", "wait": "all", "join": "zip"}
         net.apply({"t": code}, ["t.left -> t.all_of", "t.right -> t.all_of", "t.third !> t.all_of"])
         net.send("t.right", ["bytes", 5])
         net.send("t.left", [1, 2])
@@ -306,8 +306,10 @@ def test_python_values_pass_between_functions_unchanged(cluster: Cluster) -> Non
     values = known["VALUES"]
     with stage(cluster, "types") as net:
         names = ("make", "bad", "other", "tell", "two", "scattered", "gathered", "heard")
+        code = net.code_processor(VALUES, *names)
+        code["sockets"]["two"] = {"join": "zip"}
         net.apply(
-            {"t": net.code_processor(VALUES, *names)},
+            {"t": code},
             [
                 "t.make -> t.tell", "t.bad -> t.tell", "t.bad !> t.heard", "t.make !> t.heard",
                 {"from": "t.make", "to": "t.two", "argument": "value"},
@@ -445,7 +447,7 @@ def test_joins_gathers_and_canvases_can_be_made_on_the_command_line(cluster: Clu
             "  p:\n    type: pipeline\n    steps:\n    - a.go\n    - '[a.all]'\n"
             "  s:\n    type: segment\n    steps:\n    - a.go\n    size: 9\n\nplugs:\n"
             "- {from: a.go, to: a.both, argument: left}\n"
-            "- {from: a.go, to: a.list, gather: a.go}\n- p.complete -> f.start\n"
+            "- {from: a.go, to: a.list, gather: a.go, on_failure: wait}\n- p.complete -> f.start\n"
         )
         assert "zip by run, wait all" in net.command("show", "socket", "a.all")
         net.command("send", "a.all", "[1, 2]")

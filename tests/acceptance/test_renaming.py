@@ -50,7 +50,7 @@ def test_values_wait_for_their_partners_under_the_new_name(cluster: Cluster) -> 
         net = Stage(cluster, control, "joins")
         steps = {
             "a": net.code_processor(STEPS, "step", "gated"),
-            "b": net.code_processor(PAIR, "pair"),
+            "b": net.code_processor(PAIR) | {"sockets": {"pair": {"join": "zip"}}},
         }
         plugs = [
             {"from": "a.step", "to": "b.pair", "argument": "left"},
@@ -76,7 +76,7 @@ def test_a_join_by_plug_loses_no_value_while_its_source_is_renamed(cluster: Clus
     code = "def pair(left, right): return left * 1000 + right"
     with cluster.control() as control:
         net = Stage(cluster, control, "pairs")
-        joined = {**net.code_processor(code), "sockets": {"pair": {"task": "pair", "wait": "all"}}}
+        joined = {**net.code_processor(code), "sockets": {"pair": {"join": "zip", "wait": "all"}}}
         steps = {
             "a": net.code_processor(STEPS, "step"),
             "b": net.code_processor(STEPS, "step"),

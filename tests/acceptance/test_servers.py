@@ -106,12 +106,11 @@ def test_kills_in_the_middle_of_calls(cluster: Cluster) -> None:
 
 def test_joins_and_gathers(cluster: Cluster) -> None:
     with stage(cluster, "met") as net:
+        names = ("step", "gated", "spread", "gathered")
+        code = net.code_processor(STEPS + PAIR, *names, concurrency=2)
+        code["sockets"]["pair"] = {"join": "zip"}
         net.apply(
-            {
-                "a": net.code_processor(
-                    STEPS + PAIR, "step", "gated", "pair", "spread", "gathered", concurrency=2
-                )
-            },
+            {"a": code},
             [
                 {"from": "a.step", "to": "a.pair", "argument": "a"},
                 {"from": "a.gated", "to": "a.pair", "argument": "b"},

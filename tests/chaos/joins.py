@@ -55,7 +55,7 @@ def recipe(journal: Path, concurrency: int) -> str:
     pair = {
         "zip": {"task": "both", "join": "zip"},
         "run": {"task": "both", "join": {"mode": "zip", "by": "run"}},
-        "all": {"task": "both", "wait": "all"},
+        "all": {"task": "both", "wait": "all", "join": "zip"},
     }
     processors = {side: side_processor(side, {"give": "give"}) for side in SIDES}
     plugs = [

@@ -150,7 +150,7 @@ WORK = (
     ),
     Work(
         name="a join whose other value is sent after the upgrade",
-        sockets={"zipped": "pair"},
+        sockets={"zipped": {"task": "pair", "join": "zip"}},
         while_up=[("send", "work.zipped", "--arg", "left=8")],
         joins={"work.zipped": {"left": 1}},
         resume=[("send", "work.zipped", "--arg", "right=9")],

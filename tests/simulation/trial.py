@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from agentd.worker.commit.commits import POSSIBLE_START
 from flowctl.client.values import arguments, payload, value_of
-from flowctl.errors import Refused
+from flowctl.errors import RecipeError, Refused
 from flowctl.model.calls.approvals import Approval, Verdict
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
@@ -17,6 +17,8 @@ from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.waits import Wait
 from flowctl.model.networks.schedule import Overlap, Schedule
 from flowctl.model.states import CallStatus
+from flowctl.recipe.load import validate
+from flowctl.recipe.load.combinations import SECOND_LIST
 from flowctl.services.calls import (
     approvals,
     calls,
@@ -80,11 +82,19 @@ class Observed:
 def apply(control: Control, documents: dict[str, Document]) -> None:
     """Plan and apply recipes in their order."""
     for name, document in documents.items():
-        recipe = recipe_reading.from_values(json.loads(json.dumps(document)), name)
-        recipe = recipes.as_copy(control, recipe)
+        recipe = recipes.as_copy(control, _read(json.loads(json.dumps(document)), name))
         embedded_recipes.check(control, [recipe])
         planned = recipes.plan(control, recipe, origin=Origin.RECIPE)
         recipes.apply(control, waiting_work.forced(control, planned))
+
+
+def _read(document: Document, name: str) -> recipe_reading.Recipe:
+    """Return a recipe; several lists for one input still run in networks that were stored with them."""
+    try:
+        return recipe_reading.from_values(document, name)
+    except RecipeError:
+        spec = validate.from_values(document, source=name, accepted=(SECOND_LIST,))
+        return recipe_reading.Recipe(spec=spec, source=name)
 
 
 class Trial:

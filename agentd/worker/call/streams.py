@@ -23,6 +23,7 @@ from flowctl.model.calls.commits import Passed
 from flowctl.model.calls.messages import UNKNOWN_TOTAL, Gather, Message, Outgoing
 from flowctl.model.calls.plug_messages import child_message, over_plug
 from flowctl.model.calls.scatters import Scatter
+from flowctl.model.calls.stream_pairs import Choices, StreamPairs, with_choice
 from flowctl.model.calls.tickets import Tickets
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Plug, PlugKind
@@ -53,6 +54,8 @@ class Progress(NamedTuple):
     """They differ from those that have left; no further value leaves."""
     declined: frozenset[QueueName] = frozenset()
     """The queues of the plugs that were offered to each of these values, and that none chose."""
+    choices: Choices = frozendict()
+    """How many of these values have gone to each set of queues, by their own choice."""
 
     def after(
         self, value: StreamValue, contents: Mapping[str, str], plugs: Sequence[Plug]
@@ -68,14 +71,20 @@ class Progress(NamedTuple):
         if position > passed.count:
             passed = Passed(position, position, checksum)
 
-        declined = self.declined
-        if declined or not value.position:
-            output = value.output
-            own = frozenset(
-                plug.queue for plug in plugs if not accepts(plug, output, output.routes)
-            )
-            declined = own & declined if value.position else own
-        return Progress(passed, position, checksum, declined=declined)
+        output = value.output
+        choices = self.choices_before(value)
+        if output.plug is None and output.routes is None:
+            return Progress(passed, position, checksum, choices=choices)
+
+        chosen = frozenset(plug.queue for plug in plugs if accepts(plug, output, output.routes))
+        others = frozenset(plug.queue for plug in plugs) - chosen
+        declined = others & self.declined if value.position else others
+        choices = with_choice(choices, chosen)
+        return Progress(passed, position, checksum, declined=declined, choices=choices)
+
+    def choices_before(self, value: StreamValue) -> Choices:
+        """Return the choices before the next value; an attempt may begin again."""
+        return self.choices if value.position else frozendict()
 
 
 def _checksum(before: bytes, value: CallOutput, contents: Mapping[str, str]) -> bytes:
@@ -205,6 +214,8 @@ class StreamPlugs:
         # The plug that brought the message may have been removed since.
         self._tickets = Tickets.of(assignment.collectors, route.socket.queue, entries)
         self._scatter = Scatter(self._tickets, message, route.socket.id, self.plugs)
+        queues = [plug.queue for plug in self.plugs]
+        self._pairs = StreamPairs(self._collectors, self._scatter.open_joins(), message, queues)
         is_gathered = bool(assignment.collectors.gathers_of(route.socket.id))
         self._has_positions = len(self.plugs) == 1 and not is_gathered
 
@@ -212,8 +223,10 @@ class StreamPlugs:
         """Return the queues whose length the stream waits for."""
         return [plug.queue for plug in self.plugs if plug.name not in self._unpaced]
 
-    def messages(self, values: Sequence[CallOutput], start: int) -> list[Outgoing]:
-        """Return the messages for values from a position on."""
+    def messages(
+        self, values: Sequence[CallOutput], start: int, choices: Choices = frozendict()
+    ) -> list[Outgoing]:
+        """Return the messages for values from a position on; `choices` are those before it."""
         sent = []
         for position, value in enumerate(values, start):
             of_value = [
@@ -221,14 +234,20 @@ class StreamPlugs:
                 for plug in self.plugs
                 if accepts(plug, value, value.routes)
             ]
-            sent += self._scatter.value(position, UNKNOWN_TOTAL, of_value)
+            messages = self._scatter.value(position, UNKNOWN_TOTAL, of_value)
+            if value.plug is not None or value.routes is not None:
+                chosen = frozenset(outgoing.queue for outgoing in of_value)
+                messages = self._pairs.with_tickets(messages, chosen, choices)
+                choices = with_choice(choices, chosen)
+            sent += messages
         return sent
 
     def end(self, progress: Progress) -> list[Outgoing]:
         """Return the messages by which gathers and joins learn that no further value comes."""
         offered = {plug.queue for plug in self.plugs}
         unchosen = self._collectors.unchosen_arguments(offered, offered - progress.declined)
-        return self._scatter.end(progress.passed.count, unchosen)
+        ends = self._scatter.end(progress.passed.count, unchosen)
+        return ends + self._pairs.absences(progress.choices)
 
     def _message_for(self, plug: Plug, position: int, value: CallOutput) -> Outgoing:
         message = self._message

@@ -92,8 +92,11 @@ class _Taken(NamedTuple):
         fresh: list[CallOutput] = []
         start = progress.passed.count
         sent = self.stream.sent
+        choices = progress.choices
         for value in self.values:
             is_fresh = value.position >= progress.passed.count
+            if not fresh:
+                choices = progress.choices_before(value)
             progress = progress.after(value, self.stream.contents, self.plugs.plugs)
             if progress.has_diverged:
                 break
@@ -102,7 +105,7 @@ class _Taken(NamedTuple):
             elif value.position >= self.stream.counted:
                 sent += len(self.plugs.messages([value.output], value.position))
 
-        outgoing = self.plugs.messages(fresh, start)
+        outgoing = self.plugs.messages(fresh, start, choices)
         is_recorded = self.call.route.processor.spec.track == "all"
         checksum = progress.passed.checksum
         yielded = Yielded(self.call.message.id, start, fresh, outgoing, is_recorded, checksum)

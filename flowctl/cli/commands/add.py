@@ -25,6 +25,7 @@ from flowctl.cli.frame.options import (
     schemas_of,
     with_given,
     with_join,
+    with_plug_options,
 )
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.session import Session, read_code, session_of
@@ -258,7 +259,7 @@ def plug(
     with session.control() as control:
         network = the_network(control)
         start, end = (_end_of_plug(control, network, name) for name in (source, target))
-        spec = with_given(PlugSpec(source=start, target=end, kind=kind), given)
+        spec = with_plug_options(PlugSpec(source=start, target=end, kind=kind), given)
         _apply(session, control, network, network_edits.with_plug(spec), "plug", plug_name(spec))
 
 

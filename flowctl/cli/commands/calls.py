@@ -47,7 +47,6 @@ from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.calls.stalled_calls import StallWatch
 from flowctl.services.control import Control
 lazy from flowctl.services.calls import balancing, calls, canvases, queued, streams
-lazy from flowctl.services.networks import parameters
 
 call_app = command_app()
 send_app = command_app()
@@ -180,7 +179,6 @@ def _call_socket(
         target = piping.target_of(control, name)
         (chosen,) = balancing.balance(control, target.sockets, 1)
         ids = target.ids(control, options, range(len(payloads)))
-        _warn_if_incomplete(session, control, chosen, payloads)
 
         if is_async:
             ids = calls.send(control, chosen, payloads, options, ids=ids)
@@ -201,14 +199,6 @@ def _call_socket(
         answer = _await(session, control, pending, timeout_seconds)
         with timing.show_times(control, times):
             _print_answer(session, control, answer)
-
-
-def _warn_if_incomplete(
-    session: Session, control: Control, socket: Socket, payloads: list[Payload]
-) -> None:
-    given = [payload.argument for payload in payloads if payload.argument]
-    if warning := parameters.incomplete_call_warning(control, socket, given):
-        print_message(session.flags, f"warning: {warning}")
 
 
 def _call_canvas(
@@ -402,10 +392,6 @@ def send(
         )
         options = options.with_urgency(priority, expires).with_tags(tag)
         sender = Sender(control, socket, canvas, show, options, broadcast)
-
-        if arg:
-            target = piping.target_of(control, socket)
-            _warn_if_incomplete(session, control, target.sockets[0], payloads)
 
         if is_streamed:
             send_lines(sender, data, form)

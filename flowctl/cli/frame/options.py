@@ -18,7 +18,14 @@ from flowctl.cli.frame.completion import complete_socket
 from flowctl.cli.frame.session import read_text
 from flowctl.errors import InvalidInput
 from flowctl.model.declarations import DeclaredField, declared_fields
-from flowctl.model.networks.flow import Join, JoinMode, PlugSpec, ProcessorSpec, SocketSpec
+from flowctl.model.networks.flow import (
+    Join,
+    JoinMode,
+    OnFailure,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+)
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.synonyms import option
 from flowctl.recipe.load.canvases import replace_keys
@@ -194,8 +201,10 @@ def with_join(
             raise InvalidInput(
                 f"give --join none or {'--join-by' if field else '--by-run'}, not both"
             )
-        return replace(spec, join=Join(timeout=join.timeout))
+        return replace(spec, join=Join(by_run=True, is_default=True, timeout=join.timeout))
 
+    if choice or by_run is not None:
+        join = join.declared
     if by_run is not None and not field:
         join = replace(join, by_run=by_run, field="")
     if choice:
@@ -204,9 +213,14 @@ def with_join(
 
 
 def with_plug_options(spec: PlugSpec, given: Mapping[str, Any]) -> PlugSpec:
-    """Return a plug with its options applied; one that stops gathering loses its `on_failure`."""
+    """Return a plug with its options applied.
+
+    One that begins to gather waits for failed items, and one that stops loses its `on_failure`.
+    """
     if given.get("gather") == "":
         spec = replace(spec, on_failure=None)
+    elif given.get("gather") and not spec.gather:
+        spec = replace(spec, on_failure=OnFailure.WAIT)
     return with_given(spec, given)
 
 

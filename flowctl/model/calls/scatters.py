@@ -4,14 +4,15 @@ Each value of a generator gets a position, and a ticket for each gather of the g
 
 For a join behind a generator, each position is usually a separate fork. The whole call is the fork
 if a gather of the generator is on the way to the join (`Collector.forked`), or if the generator
-sends single values into single branches (`is_directed`).
+sends single values into single branches (`is_directed`). A stream cannot know that in advance, and
+pairs such values as it yields them (`stream_pairs.py`).
 """
 
 from collections.abc import Sequence
 
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.tickets import Reason, Tickets, Unchosen, generator_mark
-from flowctl.model.networks.collectors import Collectors
+from flowctl.model.networks.collectors import Collector, Collectors
 from flowctl.model.networks.flow import Plug
 
 
@@ -20,8 +21,15 @@ def send_once(
 ) -> list[Outgoing]:
     """Return the messages of a call that is no generator with their tickets, and its absences."""
     joins = tickets.collectors.forked_joins([outgoing.queue for outgoing in sent])
+    joins += _joins_of_choice(tickets.collectors, unchosen or {})
     remaining, absences = tickets.forked(joins, sender.id).report_choice(sender, unchosen or {})
     return remaining.pass_on(sender, sent) + absences + tickets.return_surplus(sender)
+
+
+def _joins_of_choice(collectors: Collectors, unchosen: Unchosen) -> list[Collector]:
+    """Return the joins for which a call is the fork, although it has left out some branches."""
+    joins = (collectors.by_name[name] for name in unchosen)
+    return [join for join in joins if join.forks_at_choice]
 
 
 def forking_plugs(collectors: Collectors, socket_id: str, plugs: Sequence[Plug]) -> list[Plug]:
@@ -58,12 +66,22 @@ class Scatter:
             whole += collectors.forked_joins([plug.queue for plug in plugs])
         self._tickets = tickets.forked(whole, sender.id)
 
+    def open_joins(self) -> list[Collector]:
+        """Return the joins that follow a choice of plugs, and whose fork is no earlier call."""
+        return [
+            join
+            for join in self._tickets.collectors.by_name.values()
+            if join.forks_at_choice and join.name not in self._tickets.carried
+        ]
+
     def report_choice(self, unchosen: Unchosen) -> list[Outgoing]:
         """Return the absences for the arguments that no value has chosen.
 
         Call it before the first `value`. A stream passes its choice to `end` instead.
         """
-        self._tickets, absences = self._tickets.report_choice(self._sender, unchosen)
+        joins = _joins_of_choice(self._tickets.collectors, unchosen)
+        forked = self._tickets.forked(joins, self._sender.id)
+        self._tickets, absences = forked.report_choice(self._sender, unchosen)
         return absences
 
     def value(self, index: int, total: int, sent: Sequence[Outgoing]) -> list[Outgoing]:

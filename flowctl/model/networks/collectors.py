@@ -39,6 +39,8 @@ class Collector(Struct, frozen=True, kw_only=True):
     """The arguments of a join that have plugs."""
     has_timeout: bool = False
     """Whether it is a join that may never be complete; its absences then hold back nothing else."""
+    forks_at_choice: bool = False
+    """Whether it is a join for which a call is the fork also if it chooses only some branches."""
 
 
 class Way(Struct, frozen=True):
@@ -259,6 +261,7 @@ def _joins(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]])
                 queue=queue,
                 arguments=arguments,
                 has_timeout=bool(spec.join.timeout),
+                forks_at_choice=spec.join.is_default,
             )
             ends.append((join, join_inlets))
     return ends

@@ -95,7 +95,7 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
         Join,
         RecipeKey(
             "How values for several arguments are combined.",
-            default="values of one call are paired, others in the order of arrival",
+            default="values of one call are paired, and never those of different runs",
         ),
     ] = Join()
     queue: Annotated[QueueLimits, RecipeKey("Limits of the queue.")] = QueueLimits()
@@ -259,6 +259,7 @@ class OnFailure(StrEnum):
     WAIT = "wait"  # for the retry
     FAIL = "fail"  # it fails, and runs after the retry
     OMIT = "omit"  # it runs without the value
+    OMIT_ITEMS = "omit_items"  # the same, but it waits for a failed stream; stored as None
 
 
 class PlugSpec(Struct, frozen=True, kw_only=True):
@@ -292,13 +293,16 @@ class PlugSpec(Struct, frozen=True, kw_only=True):
     on_failure: Annotated[
         OnFailure | None,
         RecipeKey(
-            "gather: wait for the retry of a failed value, fail with it, or omit it.",
-            default="omit, with a warning",
+            "gather: wait for the retry of a failed value, fail with it, or omit it;"
+            " omit_items omits values, but waits for a failed stream.",
+            default="wait",
         ),
         CommandOption(
-            "Let the gather wait for the retry of a failed value, fail with it, or omit it."
+            "Let the gather wait for the retry of a failed value (default), fail with it,"
+            " or omit it."
         ),
     ] = None
+    """With `gather`, None is `omit_items`; see `default_rules.py`."""
     delay: Annotated[
         Delay, RecipeKey("Time that messages wait before their delivery.", default="none")
     ] = Delay()
@@ -324,6 +328,10 @@ class PlugSpec(Struct, frozen=True, kw_only=True):
     ] = ""
     """If empty, `naming.plug_name` derives it."""
     queue: Annotated[QueueLimits, RecipeKey("Limits of the queue.")] = QueueLimits()
+
+    def __post_init__(self) -> None:
+        if self.gather and self.on_failure is OnFailure.OMIT_ITEMS:
+            structs.force_setattr(self, "on_failure", None)
 
 
 class ProcessorSpec(Struct, frozen=True, kw_only=True):
@@ -694,7 +702,7 @@ class Topology(Struct, frozen=True, kw_only=True):
 
 def on_failure_text(plug: PlugSpec) -> str:
     """Return what the gather of a plug does about a failed value; empty for other plugs."""
-    return str(plug.on_failure or "not set") if plug.gather else ""
+    return str(plug.on_failure or OnFailure.OMIT_ITEMS) if plug.gather else ""
 
 
 def join_text(spec: SocketSpec, *, for_json: bool = False) -> str:

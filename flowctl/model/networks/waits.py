@@ -17,6 +17,7 @@ class JoinMode(StrEnum):
 
     ZIP = "zip"  # each value is used once, in order of arrival
     LATEST = "latest"  # the latest of each, as soon as one arrives
+    FORK_OR_ZIP = "fork_or_zip"  # only in recipes: it is stored as `zip` without `by_arrival`
 
 
 class Join(Struct, frozen=True, kw_only=True):
@@ -25,7 +26,8 @@ class Join(Struct, frozen=True, kw_only=True):
     mode: Annotated[
         JoinMode,
         RecipeKey(
-            "Use each value once, in the order of arrival (zip), or the latest of each (latest).",
+            "Use each value once, in the order of arrival (zip), or the latest of each (latest);"
+            " fork_or_zip pairs the values of one call, and all others as zip does.",
             default="each value once; without `by`, values of one call are paired",
         ),
     ] = JoinMode.ZIP
@@ -60,9 +62,15 @@ class Join(Struct, frozen=True, kw_only=True):
 
     Always false with `latest` or `by`, which state the rule themselves.
     """
+    is_default: bool = False
+    """The socket is a join for which the user chose no rule; it then has `by_run`."""
 
     def __post_init__(self) -> None:
+        if self.mode is JoinMode.FORK_OR_ZIP:
+            structs.force_setattr(self, "mode", JoinMode.ZIP)
+            structs.force_setattr(self, "by_arrival", False)
         if self.field:
+            structs.force_setattr(self, "is_default", False)
             structs.force_setattr(self, "by_run", self.field == RUN)
             structs.force_setattr(self, "field", "" if self.by_run else self.field)
         if self.by_arrival and (self.by or self.mode is not JoinMode.ZIP):
@@ -71,7 +79,13 @@ class Join(Struct, frozen=True, kw_only=True):
     @property
     def has_rule(self) -> bool:
         """Whether the user chose which values belong together; a timeout is no rule."""
-        return bool(self.by_arrival or self.by or self.mode is not JoinMode.ZIP)
+        is_stated = self.by_arrival or self.by or self.mode is not JoinMode.ZIP
+        return bool(is_stated) and not self.is_default
+
+    @property
+    def declared(self) -> Join:
+        """What the user chose, without the default rule."""
+        return Join(timeout=self.timeout) if self.is_default else self
 
     @property
     def follows_forks(self) -> bool:
@@ -95,7 +109,8 @@ class Join(Struct, frozen=True, kw_only=True):
     @property
     def json_text(self) -> str:
         """The `text` in JSON output, where a join without a rule is `zip`."""
-        return self._with_timeout(f"{self.mode} by {self.by}" if self.by else str(self.mode))
+        by = self.declared.by
+        return self._with_timeout(f"{self.mode} by {by}" if by else str(self.mode))
 
     def _with_timeout(self, rule: str) -> str:
         return f"{rule}, timeout {duration(self.timeout)}" if self.timeout else rule

@@ -16,12 +16,14 @@ from typing import Any
 
 from msgspec import structs
 
-from flowctl.model.addresses import address_prefix
+from flowctl.model.addresses import SocketName, address_prefix, split_socket
 from flowctl.model.networks import source as sources
+from flowctl.model.networks.default_rules import with_default_joins
 from flowctl.model.networks.flow import (
     AgentSpec,
     DeploymentSpec,
     NetworkSpec,
+    OnFailure,
     PlugSpec,
     ProcessorSpec,
     SocketSpec,
@@ -103,7 +105,15 @@ def build(
         deployments=deployments,
         pages=build_pages(recipe.get("pages", {}), notes),
     )
+    spec = with_default_joins(spec, lambda name: not _states_mode(complete, name))
     return Built(spec=spec, plug_paths=tuple(f"plugs[{index}]" for index, _ in plugs))
+
+
+def _states_mode(processors: Mapping[str, Values], name: str) -> bool:
+    """Return whether a recipe has a `mode` for the join of a socket."""
+    processor, socket = split_socket(SocketName(name))
+    values = processors[processor].get("sockets", {}).get(socket) or {}
+    return "mode" in values.get("join", {})
 
 
 def in_order(spec: NetworkSpec) -> NetworkSpec:
@@ -207,7 +217,8 @@ def _env_file(values: Values, folder: str) -> EnvFile:
 def plug_within(network: str, values: Values) -> PlugSpec:
     """Return a plug; an end in the same network is written without it."""
     ends = {key: values[key].removeprefix(address_prefix(network)) for key in ("from", "to")}
-    return construct(PlugSpec, {**values, **ends})
+    defaults = {"on_failure": OnFailure.WAIT} if values.get("gather") else {}
+    return construct(PlugSpec, {**defaults, **values, **ends})
 
 
 def _is_whole(plug: Values | None) -> bool:

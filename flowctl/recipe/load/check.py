@@ -14,6 +14,7 @@ from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SourceKind, 
 from flowctl.model.networks.limits import HIGHEST_CPU_TARGET, Retry, Scale
 from flowctl.portable.tasks.tags import MAX_TAGS
 from flowctl.recipe.load.build import default_task
+from flowctl.recipe.load.combinations import check_forks, check_lists
 from flowctl.recipe.load.nodes import check_nodes
 from flowctl.recipe.load.partitions import check_partitions
 from flowctl.recipe.load.schedules import check_schedule
@@ -36,11 +37,14 @@ def check(
     for processor in spec.processors:
         _check_processor(processor, notes)
     check_wiring(spec, placed, notes)
+    check_lists(spec, placed, notes)
     check_nodes(spec.processors, placed, notes)
     check_partitions(spec.processors, notes)
     check_tasks(spec, placed, notes, read)
     _check_deployments(spec, notes)
     _check_env_files(spec, notes)
+    if not notes.problems:  # a plug with a mistake may be the missing way
+        check_forks(spec, notes)
 
 
 def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:

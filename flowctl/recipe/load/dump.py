@@ -11,18 +11,21 @@ import json
 import re
 import shlex
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 import yaml
 from msgspec import Struct, structs
 
+from flowctl.model.addresses import socket_name
 from flowctl.model.networks.container import Container
+from flowctl.model.networks.default_rules import join_inlets
 from flowctl.model.networks.flow import (
     AgentSpec,
     Join,
     JoinMode,
     NetworkSpec,
+    OnFailure,
     PlugKind,
     PlugSpec,
     ProcessorSpec,
@@ -72,8 +75,9 @@ def recipe_values(spec: NetworkSpec) -> dict[str, Any]:
     for deployment in spec.deployments:
         pinned[deployment.processor] += deployment.concurrency
 
+    joins = join_inlets(spec)
     processors = {
-        processor.name: _processor_value(processor, pinned[processor.name])
+        processor.name: _processor_value(processor, pinned[processor.name], joins)
         for processor in spec.processors
     }
     deployments = {deployment.name: _record_value(deployment) for deployment in spec.deployments}
@@ -237,8 +241,11 @@ def _in_order(keys: Iterable[Key], values: Mapping[str, Any]) -> dict[str, Any]:
     return {key.name: values[key.name] for key in keys if key.name in values}
 
 
-def _processor_value(spec: ProcessorSpec, pinned: int) -> dict[str, Any]:
-    sockets = {socket.name: _socket_value(socket) for socket in canvases.own(spec)}
+def _processor_value(spec: ProcessorSpec, pinned: int, joins: Collection[str]) -> dict[str, Any]:
+    sockets = {
+        socket.name: _socket_value(socket, is_join=socket_name(spec.name, socket.name) in joins)
+        for socket in canvases.own(spec)
+    }
     values = {
         **_keys_of(
             spec, concurrency=0 if spec.network else default_concurrency(spec.scale, pinned)
@@ -296,9 +303,9 @@ def _celery_value(text: str) -> str | list[str]:
     return lines if lines[1:] and is_list else text
 
 
-def _socket_value(spec: SocketSpec) -> Any:
+def _socket_value(spec: SocketSpec, *, is_join: bool) -> Any:
     values = {
-        **_keys_of(spec),
+        **(_keys_of_join(spec) if is_join else _keys_of(spec)),
         **(_keys_of(spec.schedule) if spec.schedule else {}),
         **_schema_keys(spec),
         **(_inline_keys(spec.inline) if spec.inline else {}),
@@ -307,6 +314,13 @@ def _socket_value(spec: SocketSpec) -> Any:
     if is_short:
         return spec.task or _OneLineMap()
     return _OneLineMap(_in_order(SOCKET_KEYS, values))
+
+
+def _keys_of_join(spec: SocketSpec) -> dict[str, Any]:
+    """Return the keys of a socket that gets the default rule unless its recipe states one."""
+    if spec.join.has_rule or spec.join.is_default:
+        return _keys_of(structs.replace(spec, join=spec.join.declared))
+    return _keys_of(spec) | {"join": _short_form(spec.join, mode=JoinMode.FORK_OR_ZIP.value)}
 
 
 def _schema_keys(spec: SocketSpec) -> dict[str, Any]:
@@ -324,6 +338,9 @@ def _inline_keys(inline: Inline) -> dict[str, Any]:
 def _plug_value(plug: PlugSpec) -> Any:
     is_named = plug.name != plug_name(structs.replace(plug, name=""))
     values = _keys_of(plug if is_named else structs.replace(plug, name=""))
+    if plug.gather and not plug.on_failure:
+        values["on_failure"] = OnFailure.OMIT_ITEMS.value
+
     fits_arrow = values.keys() <= {"from", "to", "on", "route"}
     if plug.kind not in (PlugKind.RESULT, PlugKind.ERROR) or not fits_arrow:
         return _OneLineMap(values)

@@ -13,7 +13,8 @@ Suppose that the network `tax` is `rate.find -> sum.add`, and a recipe has `vat:
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 
 from msgspec import json, structs
 
@@ -28,6 +29,7 @@ from flowctl.model.addresses import (
     socket_name,
 )
 from flowctl.model.calls.canvas import COMPLETE, START
+from flowctl.model.networks.default_rules import join_inlets, with_default_joins
 from flowctl.model.networks.embedding import declared_spec
 from flowctl.model.networks.flow import (
     NetworkSpec,
@@ -398,9 +400,35 @@ def expand_networks(
     expanded = structs.replace(
         spec, processors=(*declared, *copies), plugs=tuple(plug for _, plug in plugs_with_paths)
     )
+    expanded = _with_joins_of_copies(expanded, chain.from_iterable(inner_plugs.values()), present)
 
     check(expanded, notes, plug_paths=[path for path, _ in plugs_with_paths])
     return in_order(expanded)
+
+
+def _with_joins_of_copies(
+    expanded: NetworkSpec, inner_plugs: Iterable[PlugSpec], present: NetworkSpec | None
+) -> NetworkSpec:
+    """Give the default rule to copied sockets that only outer plugs make joins.
+
+    A join that is stored without it stays so.
+    """
+    copies = [processor for processor in expanded.processors if processor.original]
+    inner_joins = join_inlets(structs.replace(expanded, plugs=tuple(inner_plugs)))
+    plain = _sockets_without_rule(copies) - inner_joins.keys()
+    if present:
+        plain -= _sockets_without_rule(present.processors) & join_inlets(present).keys()
+    return with_default_joins(expanded, lambda name: name in plain)
+
+
+def _sockets_without_rule(processors: Sequence[ProcessorSpec]) -> set[str]:
+    """Return the sockets that have neither a stated rule for a join nor the default one."""
+    return {
+        socket_name(processor.name, socket.name)
+        for processor in processors
+        for socket in processor.sockets
+        if not (socket.join.has_rule or socket.join.is_default)
+    }
 
 
 def _duplicate_plug_names(

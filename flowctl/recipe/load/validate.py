@@ -9,6 +9,7 @@ from msgspec import structs
 from flowctl.errors import Problem, RecipeError
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.applications import Discover
+from flowctl.recipe.load.combinations import SECOND_LIST
 from flowctl.recipe.load.dump import recipe_values
 from flowctl.recipe.load.layers import Layer
 from flowctl.recipe.load.parse import (
@@ -35,12 +36,12 @@ def validate(
 ) -> NetworkSpec:
     """Return the network as `parse(dump(spec))` does, without writing and reading its text.
 
-    With `is_stored`, it may have the keys without effect that an earlier release has accepted.
+    With `is_stored`, it may have what only an earlier release has accepted.
 
     Raises:
         RecipeError: the network is invalid. The problems have paths, but no lines.
     """
-    accepted = (ON_CANVAS,) if is_stored else ()
+    accepted = (ON_CANVAS, SECOND_LIST) if is_stored else ()
     values = recipe_values(spec)
     validated = from_values(values, source=source, folder=folder, read=read, accepted=accepted)
     return structs.replace(validated, comments=spec.comments)

@@ -2,7 +2,7 @@
 
 from msgspec import json, structs
 
-from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.recipe.load.build import build, in_order
 from flowctl.recipe.load.canvases import from_completion
 from flowctl.recipe.load.check import check
@@ -56,7 +56,12 @@ def _check_edit(
 
     built = build(values, "", notes).spec
     changed = {processor.name: processor for processor in built.processors}
-    processors = tuple(changed.get(processor.name, processor) for processor in target.processors)
+    processors = tuple(
+        _with_joins_of(processor, changed[processor.name])
+        if processor.name in changed
+        else processor
+        for processor in target.processors
+    )
     whole = structs.replace(
         built,
         processors=processors,
@@ -66,6 +71,16 @@ def _check_edit(
 
     check(whole, notes, read=read)
     return in_order(whole)
+
+
+def _with_joins_of(edited: ProcessorSpec, built: ProcessorSpec) -> ProcessorSpec:
+    """Restore the default rules of joins, which depend on plugs that were not read again."""
+    rules = {socket.name: socket.join for socket in edited.sockets if socket.join.is_default}
+    sockets = tuple(
+        structs.replace(socket, join=rules[socket.name]) if socket.name in rules else socket
+        for socket in built.sockets
+    )
+    return structs.replace(built, sockets=sockets)
 
 
 def _may_be_too_long(spec: NetworkSpec) -> bool:

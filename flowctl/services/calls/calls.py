@@ -60,6 +60,7 @@ lazy from flowctl.services.calls import json_text
 lazy from flowctl.services.calls.argument_checks import check as check_arguments
 lazy from flowctl.services.calls.restarts import restart as restart_call
 lazy from flowctl.services.calls.sent_events import check as check_events
+lazy from flowctl.services.networks.parameters import refuse_incomplete
 lazy from flowctl.services.queues import stored_calls
 lazy from flowctl.services.records import keys, repeated_keys
 lazy from flowctl.services.values.payloads import store_payloads
@@ -310,6 +311,8 @@ def messages(
         payloads = stored_fields_for_sender(control, socket, payloads)
     if socket.spec.join.field:
         _check_join_field(socket, payloads)
+    elif payloads and payloads[0].argument and not options.run_id:
+        refuse_incomplete(control, socket, [payload.argument for payload in payloads])
     ids = ids or keys.ids_of_send(control, socket, options, range(len(payloads)))
     together = ",".join(part.argument for part in payloads) if _are_arguments(payloads) else ""
     if together and not options.run_id:

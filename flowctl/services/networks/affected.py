@@ -167,7 +167,11 @@ def _join_warnings(control: Control, changes: Changes) -> Iterator[str]:
         after = change.after
 
         if isinstance(before, SocketSpec) and isinstance(after, SocketSpec):
-            if _rule(before) == _rule(after):
+            # With the default rule, waiting values go on waiting for those of their own run.
+            gets_default = after.join.is_default and not before.join.has_rule
+            if _rule(before) == _rule(after) or (
+                gets_default and before.wait_all == after.wait_all
+            ):
                 continue
 
             socket = _present_queue(changes, named_queue(changes.network, change.name))

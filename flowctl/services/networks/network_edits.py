@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from flowctl.errors import Conflict, NotFound, Problem, RecipeError, Refused
 from flowctl.model.addresses import SocketName, address_of, socket_name, socket_prefix, split_socket
+from flowctl.model.networks.default_rules import with_rules_of_new_joins
 from flowctl.model.networks.flow import (
     DeploymentSpec,
     NetworkSpec,
@@ -65,6 +66,7 @@ def validate(present: NetworkSpec, target: NetworkSpec) -> NetworkSpec:
         RecipeError: it has problems that `present` does not have.
     """
     source = f"network {target.name}"
+    target = with_rules_of_new_joins(present, target)
     try:
         return validate_edit(present, target, source=source, read=recipe_reading.source_text)
     except RecipeError as error:

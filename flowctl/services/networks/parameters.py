@@ -3,9 +3,9 @@
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 
-from flowctl.errors import FlowError
+from flowctl.errors import FlowError, InvalidInput
 from flowctl.model.calls.joining import needs
-from flowctl.model.networks.flow import Argument, Join, Socket
+from flowctl.model.networks.flow import Argument, Socket
 from flowctl.services.control import Control
 lazy from flowctl.recipe.load.arguments import function_of
 lazy from flowctl.recipe.syntax.functions import OFFERED
@@ -36,7 +36,7 @@ def expected(control: Control, socket: Socket) -> Sequence[Argument]:
 
 def unfilled(control: Control, socket: Socket, names: Sequence[str]) -> list[str]:
     """Return those of some arguments that neither a plug nor a declared join will provide."""
-    if not names or socket.spec.wait_all or socket.spec.join != Join():
+    if not names or socket.spec.wait_all or socket.spec.join.has_rule:
         return []
     own_target = (socket.network, socket.name)
     foreign_target = socket.address
@@ -50,15 +50,25 @@ def unfilled(control: Control, socket: Socket, names: Sequence[str]) -> list[str
     return list(names)
 
 
-def incomplete_call_warning(control: Control, socket: Socket, given: Collection[str]) -> str:
-    """Return a warning if a call with these arguments waits for others with no known sender."""
-    if not given or (socket.task and socket.task.result):  # a typed task refuses such a call
-        return ""
-    absent = [name for name in needs(expected(control, socket)) if name not in given]
-    if not (missing := unfilled(control, socket, absent)):
-        return ""
-    return (
-        f"this call of {socket.name} lacks {', '.join(missing)}, which no plug fills: "
-        "it waits in a join, and runs with the values of another call. Give all arguments, "
-        "or declare `join: zip` on the socket if that is intended"
-    )
+def refuse_incomplete(control: Control, socket: Socket, given: Collection[str]) -> None:
+    """Refuse some arguments of a call, unless a rule says where the others come from.
+
+    Raises:
+        InvalidInput: they would run with the values of another call, or wait forever.
+    """
+    if socket.spec.join.has_rule or socket.spec.wait_all:
+        return
+
+    missing = [name for name in needs(expected(control, socket)) if name not in given]
+    if missing and not socket.spec.join.is_default:
+        # With plugs, its rule is `fork_or_zip`. Values that wait already were promised a partner.
+        missing = unfilled(control, socket, missing)
+        with suppress(FlowError):  # as in `expected`
+            piles = control.store.traffic.joins.piles(socket=socket.queue, keys=[""])
+            missing = [name for name in missing if all(pile.argument != name for pile in piles)]
+    if missing:
+        raise InvalidInput(
+            f"nothing was sent: this call of {socket.name} lacks {', '.join(missing)}",
+            remedy="give all arguments; to combine the values of several sends, "
+            "give the socket `join: {by: FIELD}` or `join: zip`",
+        )

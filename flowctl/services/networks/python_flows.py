@@ -37,6 +37,7 @@ from flowctl.services.control import Control
 from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.networks.recipe_reading import FindApplied, Recipe
 from flowctl.services.sources.workspaces import upload_workspace
+lazy from flowctl.model.networks.default_rules import with_default_rules
 lazy from flowctl.recipe.load.dump import recipe_values
 lazy from flowctl.services.networks import recipe_reading, recipes
 lazy from flowctl.services.sources import application_hosts, application_networks
@@ -125,7 +126,7 @@ def read(
 
 def _layers(location: RecipeLocation, stdin: bytes) -> list[Layer]:
     if isinstance(location, NetworkSpec):
-        return [recipe_reading.layer_of(recipe_values(location), "program")]
+        return [recipe_reading.layer_of(recipe_values(with_default_rules(location)), "program")]
     if isinstance(location, App | type):
         return [_declared_layer(location)]
     location = str(location)

@@ -31,7 +31,6 @@ lazy from flowctl.recipe.load.arguments import unfed_arguments, unfed_text
 lazy from flowctl.recipe.load.kept_comments import with_comments
 lazy from flowctl.recipe.load.layers import by_network
 lazy from flowctl.recipe.load.parse import read_layer
-lazy from flowctl.recipe.load.unsafe_settings import setting_warnings
 lazy from flowctl.recipe.load.variables import Outside
 lazy from flowctl.recipe.pyfi import convert as from_pyfi
 lazy from flowctl.services.sources import git_code
@@ -284,7 +283,6 @@ def warnings(spec: NetworkSpec) -> list[str]:
     """Return what is valid in a network, but probably a mistake."""
     unfed = unfed_arguments(spec, source_text)
     sentences = [unfed_text(socket, missing) for socket, missing in unfed.items()]
-    sentences += setting_warnings(spec)
     sentences += ambiguous_queue_warnings(spec)
     return sentences + [
         f"{processor.name} runs one call at a time: "

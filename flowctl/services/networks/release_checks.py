@@ -28,7 +28,6 @@ from flowctl.services.control import Control
 from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.sources.planned_code import Origin
-lazy from flowctl.recipe.load.unsafe_settings import setting_warnings
 lazy from flowctl.services import change_log
 lazy from flowctl.services.access import former_rights, secret_values
 lazy from flowctl.services.cluster import connections
@@ -44,6 +43,7 @@ lazy from flowctl.services.networks import (
     edited_files,
     embedded_recipes,
     environment_plans,
+    linked_joins,
     older_commits,
     pinned_containers,
     plan_rights,
@@ -156,10 +156,6 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
         when=lambda plan: plan.recipe.parameters,
     ),
     # Probable mistakes in the settings.
-    Warns(
-        lambda _control, plan: _new_setting_warnings(plan),
-        when=lambda plan: plan.origin is not Origin.RECIPE,
-    ),
     OfNetworks(lambda control, plans: [edited_files.review(control, plan) for plan in plans]),
     OfNetworks(
         lambda _control, plans: [
@@ -167,6 +163,7 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
         ]
     ),
     OfNetworks(lambda control, plans: _with_connection_warnings(control, plans)),
+    OfNetworks(lambda control, plans: linked_joins.review(control, plans)),
     # Commits, canaries and capacity.
     OfRelease(
         lambda control, plans, request: [
@@ -199,6 +196,7 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
     Refuses(lambda control, plan: environment_plans.check(control, plan.recipe, plan.changes)),
     Refuses(lambda control, plan: plan_rights.check_links(control, plan.changes)),
     Refuses(lambda control, plan: pinned_containers.check_engines(control, plan.recipe.spec)),
+    Refuses(lambda control, plan: linked_joins.check_edit(control, plan)),
     Refuses(lambda control, plan: foreign_queues.check(control, plan.changes)),
     Refuses(lambda control, plan: waiting_work.check(control, plan)),
     # What is left to do.
@@ -293,12 +291,6 @@ def _steps_of_transaction(
 
     if planned.env_files and planned.env_files.changed:
         yield partial(secret_values.require_key, control)
-
-
-def _new_setting_warnings(planned: Plan) -> list[str]:
-    """Return the warnings about unsafe settings that an edit causes."""
-    known = setting_warnings(planned.stable) if planned.stable else []
-    return [text for text in setting_warnings(planned.recipe.spec) if text not in known]
 
 
 def _with_connection_warnings(control: Control, plans: Sequence[Plan]) -> list[Plan]:

@@ -56,6 +56,7 @@ def update_waiting_calls(database: Database, changes: Changes) -> None:
     _follow_targets(database, changes)
     _follow_arguments(database, changes)
     _follow_zip(database, changes)
+    _follow_default(database, changes)
 
     former = [change.before for change in changes.of("plug") if isinstance(change.before, PlugSpec)]
     detach_held_calls(database, [plug_queue(changes.network, spec) for spec in former])
@@ -176,6 +177,22 @@ def _follow_zip(database: Database, changes: Changes) -> None:
         for key in sorted(set(forks) - {key for (key,) in absences}):
             update(database, SlotRow, [SlotRow.socket == socket, SlotRow.key == key], key="")
             delete(database, GatheringRow, counts[0], _begins(GatheringRow.key, f"{key}/"))
+
+
+def _follow_default(database: Database, changes: Changes) -> None:
+    """Let the values that waited for any run wait for their own, if their join now requires it."""
+    for change in changes.of("socket", "update"):
+        before = change.before
+        after = change.after
+        if not (isinstance(before, SocketSpec) and isinstance(after, SocketSpec)):
+            continue
+        if before.join.has_rule or not after.join.is_default:
+            continue
+
+        socket = named_queue(changes.network, change.name)
+        run = CallRow.select(CallRow.run_id).where(CallRow.id == SlotRow.call_id)
+        waiting = SlotRow.socket == socket, SlotRow.key == ""
+        database.change(SlotRow.update(key=fn.COALESCE(run, "")).where(*waiting))
 
 
 def _follow_arguments(database: Database, changes: Changes) -> None:

@@ -52,7 +52,7 @@ def recipe(marks: Path) -> str:
         _processor(marks, "none", "{mark: mark}", track="none"),
         _processor(marks, "stages", "{first: first, second: second}"),
         _processor(marks, "sides", "{left: through, right: through}"),
-        _processor(marks, "pair", "{pair: pair}", concurrency=2, host=""),
+        _processor(marks, "pair", "{pair: {join: zip}}", concurrency=2, host=""),
         _processor(marks, "naps", "{nap: nap}", concurrency=WORKERS, host=""),
         _processor(marks, "steps", "{through: through, total: total, more: more}"),
         _processor(marks, "other", "{more: more}"),

@@ -1,4 +1,4 @@
-"""The options and warnings of gathers and joins, and how commands show a partial run."""
+"""The options and refusals of gathers and joins, and how commands show a partial run."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -39,9 +39,7 @@ REASON = "the gather ran without 1 of its values, whose call failed"
 @pytest.fixture
 def command(tmp_path: Path) -> Command:
     command = Command(tmp_path / "home")
-    assert (
-        f"warning: plug {PLUG} gathers without" in command.ok("apply", "-", "-y", stdin=RECIPE).err
-    )
+    assert "warning" not in command.ok("apply", "-", "-y", stdin=RECIPE).err
     return command
 
 
@@ -71,17 +69,57 @@ def test_on_failure_changes_only_the_choice_and_can_be_undone(command: Command) 
     after = command.ok("show", "plug", PLUG, "-o", "json").json
     assert (after["id"], after["queue"]) == (before["id"], before["queue"])
     assert after["spec"] == before["spec"] | {"on_failure": "fail"}
-    assert "on_failure: fail -> (none)" in command("plan", "-", stdin=RECIPE).out
+    assert "on_failure: fail -> wait" in command("plan", "-", stdin=RECIPE).out
     command.ok("undo")
-    assert "not set" in command.ok("show", "plug", PLUG).out
+    assert command.ok("show", "plug", PLUG, "-o", "json").json["spec"] == before["spec"]
 
 
 @pytest.mark.slow
 def test_on_failure_goes_with_its_gather(command: Command) -> None:
-    command.ok("update", "plug", PLUG, "--on-failure", "wait")
+    command.ok("update", "plug", PLUG, "--on-failure", "omit")
     command.ok("update", "plug", PLUG, "--gather", "")
     assert "on_failure needs gather" in command("update", "plug", PLUG, "--on-failure", "wait").err
-    assert "gathers without" in command.ok("update", "plug", PLUG, "--gather", "p.split").err
+    command.ok("update", "plug", PLUG, "--gather", "p.split")
+    assert "on_failure: wait" in command.ok("export", "shop").out
+
+
+@pytest.mark.slow
+def test_plugs_make_a_join_with_the_default_rule(command: Command) -> None:
+    command.ok("add", "socket", "p.pair")
+    command.ok("add", "socket", "p.other")
+    command.ok("add", "plug", "p.split", "p.pair", "--argument", "a")
+    assert "needs a rule" in command("add", "plug", "p.other", "p.pair", "--argument", "b").err
+
+    command.ok("add", "plug", "p.price", "p.pair", "--argument", "b")
+    assert "pair: {}" in command.ok("export", "shop").out
+    for options, written in (
+        (("--any-run",), "{join: fork_or_zip}"),
+        (("--join", "none"), "{}"),
+        (("--join", "zip"), "{join: zip}"),
+    ):
+        command.ok("update", "socket", "p.pair", *options)
+        assert f"pair: {written}" in command.ok("export", "shop").out
+
+
+@pytest.mark.slow
+def test_a_join_of_another_network_needs_a_rule(command: Command) -> None:
+    desk = """
+network: desk
+processors:
+  d: {source: {command: cat}, sockets: {one: {}, two: {}}}
+plugs:
+  - {from: d.one, to: shop/p.price, argument: a}
+"""
+    second = "  - {from: d.two, to: shop/p.price, argument: b}"
+    refusal = "the join of shop/p.price needs a rule"
+    add = ("-n", "desk", "add", "plug", "d.two", "shop/p.price", "--argument", "b")
+    command.ok("apply", "-", "-y", stdin=desk)
+    assert refusal in command("apply", "-", "-y", stdin=desk + second).err
+    assert refusal in command(*add).err
+    assert "argument: b" not in command.ok("export", "desk").out
+
+    command.ok("update", "socket", "shop/p.price", "--join", "zip")
+    command.ok("apply", "-", "-y", stdin=desk + second)
 
 
 @pytest.mark.slow

@@ -111,12 +111,13 @@ def test_options_are_applied_or_refused(shop: Flow) -> None:
             use()
 
 
-def test_a_call_that_lacks_an_argument_warns_unless_a_join_is_meant(shop: Flow) -> None:
-    with pytest.warns(UserWarning, match="p.pair lacks right, which no plug fills"):
+def test_a_call_that_lacks_an_argument_is_refused_unless_a_join_has_a_rule(shop: Flow) -> None:
+    with pytest.raises(InvalidInput, match=r"p\.pair lacks right"):
         shop.p.pair.send(left=1)
-    with pytest.warns(UserWarning, match="p.plugged lacks left"):
+    with pytest.raises(InvalidInput, match=r"p\.plugged lacks left"):
         shop.p.plugged.send(right=1)
-    shop.p.plugged.send(left=1)
+    with pytest.raises(InvalidInput, match=r"p\.plugged lacks right"):
+        shop.p.plugged.send(left=1)
     shop.p.zipped.send(left=1)
 
 

@@ -165,6 +165,18 @@ def test_the_value_of_a_fork_is_paired_after_a_change_to_zip(run):
     assert (run.flow.results("p.j"), waiting(run.flow)) == ([[20, 2], [30, 3]], [])
 
 
+def test_waiting_values_stay_with_their_run_after_a_change_to_the_default_rule(run):
+    plugs = ["each s", *JOIN]
+    run.begin(plugs, 2, "p.s", j={"task": "pair", "join": "fork_or_zip"})
+    run.flow.send("p.other", 7)
+    assert run.apply(plugs) == ""
+    assert [row["key"] != "" for row in run.flow._control.store.dump()["slot"]] == [True, True]
+
+    run.retry()
+    run.flow.send("p.price", 3)
+    assert run.flow.results("p.j") == [[20, 2]]
+
+
 @pytest.mark.parametrize(
     ("join", "warns"), [("latest", True), ({"by": "id"}, True), ({"timeout": "1h"}, False)]
 )

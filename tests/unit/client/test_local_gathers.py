@@ -171,7 +171,7 @@ def test_a_join_pairs_the_values_of_one_fork_also_after_a_failure(start, monkeyp
 def test_a_join_without_a_partner_is_skipped_for_its_gather(start, stream):
     sockets = {"take": {"task": "each", "stream": stream}, "price": "price"}
     sockets |= {"right": "only_odd", "pair": "pair", "all": "same"}
-    with start(sockets, [*FORK, "pair all gather=p.take"]) as flow:
+    with start(sockets, [*FORK, "pair all gather=p.take on_failure=omit"]) as flow:
         flow.send("p.take", [1, 4, 3])
         assert (failure_types(flow), waiting(flow)) == ([], [])
         flow.send("p.take", [2, 5])
@@ -223,7 +223,7 @@ def test_debounce_applies_beside_a_gather_and_ends_a_join(start):
 
 def test_a_cancelled_value_of_a_join_by_a_field_is_omitted(start):
     sockets = {"each": "each", "pair": {"join": {"by": "."}}, "all": "same"}
-    with start(sockets, ["each pair argument=a", "pair all gather=p.each"]) as flow:
+    with start(sockets, ["each pair argument=a", "pair all gather=p.each on_failure=omit"]) as flow:
         flow.send("p.each", [1, 2])
         flow.send("p.pair", 1, argument="b")
         (left,) = calls.page(flow._control, CallFilter(status=("waiting",), socket="p.pair"))[0]

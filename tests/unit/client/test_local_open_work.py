@@ -133,7 +133,11 @@ def test_the_values_of_a_gather_return_from_the_trash_to_their_list(flow, tmp_pa
 
 
 def test_a_value_that_waits_for_all_plugs_returns_from_the_trash_to_its_place(flow, tmp_path):
-    sockets = {"left": "same", "right": "same", "both": {"task": "pair", "wait": "all"}}
+    sockets = {
+        "left": "same",
+        "right": "same",
+        "both": {"task": "pair", "wait": "all", "join": "zip"},
+    }
     flow.load(write(tmp_path, CODE, sockets, ["left both", "right both"]))
     flow.send("p.left", 1)
     purge_and_undo(flow)
@@ -147,7 +151,7 @@ def test_one_value_of_a_gather_is_never_the_input_of_a_function(flow, tmp_path):
     flow.send("p.each", 1)
     queues.move(flow._control, "n.list", "n.p.other", ())
     flow.advance(WEEKS)
-    assert (failure_types(flow), flow.results("p.other")) == (["malformed", "omitted"], [])
+    assert (failure_types(flow), flow.results("p.other")) == (["incomplete", "malformed"], [])
 
 
 def test_retention_keeps_the_record_of_a_message_in_the_trash(flow, tmp_path):

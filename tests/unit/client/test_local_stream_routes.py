@@ -68,9 +68,23 @@ def test_the_chosen_plugs_of_a_generator_are_one_fork(send):
     assert (flow.results("p.j"), waiting(flow)) == ([[1, 2], [3, 4]], [])
 
 
-def test_the_chosen_plugs_of_a_stream_are_paired_by_arrival(send):
+def test_the_chosen_plugs_of_a_stream_are_paired_in_the_order_of_the_yields(send):
+    flow = send("parity", True, JOIN, [1, 3, 2, 4])
+    assert (flow.results("p.j"), waiting(flow)) == ([[1, 2], [3, 4]], [])
+
+
+def test_a_value_of_a_stream_without_a_partner_fails(send):
     flow = send("parity", True, JOIN, [1, 2, 3])
-    assert (flow.results("p.j"), waiting(flow)) == ([[1, 2]], ["slot"])
+    assert failure_types(flow) == ["incomplete"]
+    assert (flow.results("p.j"), waiting(flow)) == ([[1, 2]], [])
+
+
+@both
+@pytest.mark.parametrize("task", ["parity", "left"])
+def test_a_branch_that_is_never_chosen_skips_the_join(send, stream, task):
+    flow = send(task, stream, JOIN, [1, 3])
+    flow.send("p.g", [5] if task == "left" else [2])
+    assert (flow.results("p.j"), failure_types(flow), waiting(flow)) == ([], [], [])
 
 
 @both

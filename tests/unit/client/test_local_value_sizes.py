@@ -39,13 +39,13 @@ processors:
       step: refuse
       plain: refuse
       gathered: refuse
-      joined: refuse_pair
+      joined: {task: refuse_pair, join: zip}
       forked: refuse_pair
       lonely: {task: pair, join: {by: "[0].id", timeout: 1m}}
-      slow: {task: pair, limit: {rate: 1/h}}
+      slow: {task: pair, join: zip, limit: {rate: 1/h}}
       slow_left: same
       slow_list: {task: same, limit: {rate: 1/h}}
-      slow_all: {task: pair, wait: all, limit: {rate: 1/h}}
+      slow_all: {task: pair, join: zip, wait: all, limit: {rate: 1/h}}
       spread: twice
       first: same
       second: same
@@ -86,7 +86,7 @@ processors:
       limited: {task: name, limit: {by: "lines[0].id", rate: 1/m}}
       debounced: {task: name, debounce: {by: "lines[0].id", wait: 5s}}
       joined: {task: pair, join: {by: "lines[0].id"}}
-      paired: {task: pair, limit: {by: "payment.lines[0].id", rate: 1/m}}
+      paired: {task: pair, join: zip, limit: {by: "payment.lines[0].id", rate: 1/m}}
       tagged: {task: name, tags: {id: "lines[0].id"}}
       label: same
 plugs:

@@ -46,7 +46,7 @@ def test_a_new_join_combines_values_of_the_same_run() -> None:
 
 def test_the_values_of_two_schedules_are_combined_in_their_order() -> None:
     spec = add_plug(ORDER, plug("clock.one", "price"))
-    assert join_of(add_plug(spec, plug("clock.two", "weight"))) == Join()
+    assert join_of(add_plug(spec, plug("clock.two", "weight"))) == Join(by_arrival=True)
     assert join_of(add_plug(spec, plug("order.weight", "weight"))) == Join(by_run=True)
 
 

@@ -19,7 +19,7 @@ def bank(plugs: str) -> NetworkSpec:
     return parse(f"""\
 network: bank
 processors:
-  p: {CODE % "charge: f, refund: f, book: f"}
+  p: {CODE % "charge: f, refund: f, book: {task: f, join: zip}"}
   ok: {{type: approval, sockets: {{ask: {{}}}}}}
 plugs: [{plugs}]
 """)

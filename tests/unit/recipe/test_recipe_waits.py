@@ -33,7 +33,9 @@ def network(join: str = "zip", plug: str = "") -> NetworkSpec:
     [
         ("zip", Join(by_arrival=True)),
         ("{mode: zip, timeout: 1m}", Join(by_arrival=True, timeout=60.0)),
-        ("{timeout: 1m}", Join(timeout=60.0)),
+        ("{timeout: 1m}", Join(by_run=True, is_default=True, timeout=60.0)),
+        ("fork_or_zip", Join()),
+        ("{mode: fork_or_zip, timeout: 1m}", Join(timeout=60.0)),
         ("{mode: zip, by: run}", Join(by_run=True)),
         ("{by: run}", Join(by_run=True)),
         ("{by: RUN, timeout: 1m}", Join(by_run=True, timeout=60.0)),

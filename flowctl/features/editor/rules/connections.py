@@ -162,7 +162,7 @@ def add_plug(spec: NetworkSpec, plug: PlugSpec) -> NetworkSpec:
     elif not feeding:
         join = Join(by_run=True)
     else:
-        join = Join() if _has_other_schedule(spec, plug.source, feeding) else None
+        join = Join(by_arrival=True) if _has_other_schedule(spec, plug.source, feeding) else None
     return structs.replace(
         spec,
         processors=tuple(_with_join(processor, plug.target, join) for processor in spec.processors),
@@ -176,7 +176,7 @@ def _with_join(processor: ProcessorSpec, name: str, join: Join | None) -> Proces
         structs.replace(socket, join=join)
         if join
         and socket_name(processor.name, socket.name) == name
-        and socket.join in (Join(), Join(by_run=True))
+        and socket.join.declared in (Join(), Join(by_run=True))
         else socket
         for socket in processor.sockets
     )

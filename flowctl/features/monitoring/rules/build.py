@@ -311,7 +311,7 @@ def _delay(plug: Plug) -> str:
 
 def _join(join: Join) -> list[str]:
     """Return a row for a join that waits for other runs, or for a limited time."""
-    by = f" by {join.by}" if join.by else ""
+    by = f" by {join.by}" if join.declared.by else ""
     timeout = f" {DELAY} {duration(join.timeout)}" if join.timeout else ""
     return [f"join{by}{timeout}"] if join.field or timeout else []
 
