@@ -38,6 +38,8 @@ if __name__ == "__main__":
     if sys.argv[1] == "discover":
         load("process").activate_environment()
         load("authoring").provide_flowctl()
+        if sys.argv[2] == "modules":  # a script that applies its own app must not do so again
+            sys.meta_path.insert(0, load("authoring").Unmarked)
         _discovery = importlib.import_module("flowctl.portable.applications.discovery")
         _discovery.main(load("process").peak_memory, load("system").alarm, *sys.argv[2:])
     sys.exit(load("main").main())

@@ -21,11 +21,15 @@ from importlib.util import find_spec
 from typing import Any, NoReturn
 
 from flowctl.portable.applications.settings import STANDARD_LIBRARY, setting_fields
+from flowctl.portable.applications.variables import VariableWatch
 from flowctl.portable.django_settings import django_settings
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 
 _PORTABLE = os.path.dirname(os.path.dirname(__file__))
+MODULES = "modules"
+"""In place of a framework: the target is an `App` or a class, whose tasks are known already."""
 _DESCRIBERS = {
+    MODULES: "flowctl.portable.applications.modules",
     "celery": "flowctl.portable.celery.description",
     "django": "flowctl.portable.django.description",
 }
@@ -57,14 +61,14 @@ def main(
     sys.path[:0] = [os.getcwd(), *filter(os.path.isdir, [os.path.abspath("src")])]
     sys.argv[:] = [target]
 
-    variables, opened, imported = _watch_variables(), _watch_files(), _watch_imports()
+    variables, opened, imported = VariableWatch(project), _watch_files(), _watch_imports()
     report: dict[str, Any] = {"python": "{}.{}".format(*sys.version_info)}
     report["import_warnings"] = _watch_warnings()
     timer = ExitStack()
     timer.enter_context(alarm(TIME_LIMIT, TIME_LIMIT, _time_out))
 
     try:
-        if find_spec(framework) is None:
+        if framework != MODULES and find_spec(framework) is None:
             report["missing"] = framework
         else:
             report["description"] = import_module(_DESCRIBERS[framework]).describe(target)
@@ -84,7 +88,9 @@ def main(
 
     report["modules"] = [os.path.realpath(file) for file in _module_files().values()]
     report["opened"] = _opened_files(opened)
-    report.update(variables=sorted(variables), environ=dict(os.environ))
+    report.update(
+        variables=sorted(variables.names), reads=variables.reads, environ=dict(os.environ)
+    )
     _add_loaded_network(report.get("description", {}), environ)
     report["packages"] = [path for path in added if os.path.isdir(path)]
     report.update(interpreter=sys.executable, memory=peak_memory())
@@ -131,33 +137,6 @@ def _failure(error: BaseException) -> dict[str, Any]:
         "frames": frames,
         "missing": (error.name or "") if isinstance(error, ModuleNotFoundError) else "",
     }
-
-
-def _watch_variables() -> set[str]:
-    """Return the set that gets the name of each variable that is looked up.
-
-    Copying all variables does not count.
-    """
-    names: set[str] = set()
-    # A copy iterates over the names and then looks each up, with the object that it got. These
-    # objects are kept here, and recognized by their identity.
-    listed: dict[int, str] = {}
-    environ: Any = type(os.environ)
-    get = environ.__getitem__
-    iterate = environ.__iter__
-
-    def watched_get(self: object, name: Any) -> Any:
-        if isinstance(name, str) and id(name) not in listed:
-            names.add(name)
-        return get(self, name)
-
-    def watched_iterate(self: object) -> Iterator[Any]:
-        for name in iterate(self):  # each is a new object
-            yield listed.setdefault(id(name), name)
-
-    environ.__getitem__ = watched_get
-    environ.__iter__ = watched_iterate
-    return names
 
 
 def _watch_warnings() -> list[str]:

@@ -3,6 +3,7 @@
 They are files, an `App`, decorated classes, or a Celery or Django application.
 """
 
+import os
 import re
 import sys
 import traceback
@@ -23,6 +24,7 @@ from flowctl.authoring.apps import home_of, import_name_of_app, recipe_of_app
 from flowctl.authoring.parameters import parameters_of
 from flowctl.authoring.positions import with_position
 from flowctl.authoring.type_checks import type_warnings
+from flowctl.authoring.values import import_location
 from flowctl.base.text.environments import original_of
 from flowctl.errors import InvalidInput, RecipeError
 from flowctl.model.networks.flow import NetworkSpec
@@ -40,7 +42,7 @@ from flowctl.services.sources.workspaces import upload_workspace
 lazy from flowctl.model.networks.default_rules import with_default_rules
 lazy from flowctl.recipe.load.dump import recipe_values
 lazy from flowctl.services.networks import recipe_reading, recipes
-lazy from flowctl.services.sources import application_hosts, application_networks
+lazy from flowctl.services.sources import application_hosts, application_networks, missing_variables
 lazy from flowctl.services.sources.applications import Discovery
 
 _PROJECT_MARKS = ("pyproject.toml", "requirements.txt", ".git")
@@ -52,8 +54,10 @@ RecipeLocation = str | PathLike[str] | NetworkSpec | App | type
 
 @dataclass(frozen=True)
 class _AppLayer(Layer):
-    """The layer of an `App`."""
+    """The layer of an `App` or a decorated class."""
 
+    module: str = ""
+    """The name of the loaded module that declares it."""
     app: App | None = None
     plugs: int = 0
     """The number of its plugs."""
@@ -112,8 +116,14 @@ def read(
         discovery = _discovery(control, applied, is_private=is_private, warns=warns)
         found = [_application(named[1], named[2], discovery, files, outside)]
     else:
+        environ = dict(os.environ)  # the import of an app may set variables
         networks = by_network((_layers(location, stdin) for location in given), outside)
         found = [_complete(layers, outside, applied, warns=warns) for layers in networks]
+        if warns and not is_private:
+            found = [
+                _with_missing_variables(parsed, layers, environ)
+                for parsed, layers in zip(found, networks, strict=True)
+            ]
 
     for name in sorted(variables.keys() - outside.known):
         by_lower_case = {known.lower(): known for known in outside.known}
@@ -166,6 +176,26 @@ def _complete(
     with _importing_from(Path.cwd(), Path.cwd() / "src"):  # annotations may import
         warnings = (*loaded.warnings, *type_warnings(app))
         return replace(loaded, warnings=warnings, parameters=parameters_of(app))
+
+
+def _with_missing_variables(
+    recipe: Recipe, layers: Sequence[Layer], environ: Mapping[str, str]
+) -> Recipe:
+    """Return a recipe with the variables that its `App` or class reads, and that tasks lack."""
+    declared = next((layer for layer in layers if isinstance(layer, _AppLayer)), None)
+    if not (declared and getattr(sys.modules.get(declared.module), "__file__", None)):
+        return recipe
+
+    home, module = import_location(declared.module, declared.source)
+    modules = [module]
+    if app := declared.app:
+        modules += [*app.include, *(task.__module__ for task in app.tasks.values())]
+
+    folder = Path(home).absolute()
+    importable = [name for name in dict.fromkeys(modules) if name != "__main__"]
+    imported = missing_variables.Modules(importable, folder, project_around(folder), environ)
+    missing = missing_variables.of_modules(recipe.spec, imported)
+    return replace(recipe, missing_variables=(*recipe.missing_variables, *missing))
 
 
 def _discovery(
@@ -267,7 +297,8 @@ def recipe(declared: App | type, *, warns: bool = True) -> Recipe:
 def _declared_layer(declared: App | type) -> Layer:
     if not isinstance(declared, App):
         source = f"{declared.__module__}:{declared.__qualname__}"
-        return recipe_reading.layer_of(recipe_of(declared), source)
+        layer = recipe_reading.layer_of(recipe_of(declared), source)
+        return _AppLayer(**vars(layer), module=declared.__module__)
     _prepare_import(declared)
     for name in declared.include:
         _import_module(name)
@@ -276,7 +307,9 @@ def _declared_layer(declared: App | type) -> Layer:
     for processor in values["processors"].values():
         upload_workspace(processor, project)
     layer = recipe_reading.layer_of(values, import_name_of_app(declared), project)
-    return _AppLayer(**vars(layer), app=declared, plugs=len(values["plugs"]))
+    return _AppLayer(
+        **vars(layer), module=declared.module, app=declared, plugs=len(values["plugs"])
+    )
 
 
 def project_of(app: App) -> Path:

@@ -24,6 +24,7 @@ from flowctl.model.networks.flow import (
 from flowctl.portable.celery.support import WITHOUT_DJANGO_TASKS
 from flowctl.recipe.syntax.document import Position, child
 from flowctl.services.daemons.host_limits import usable_cores
+from flowctl.services.sources.missing_variables import MissingVariable
 lazy from flowctl.base.text import texts
 lazy from flowctl.recipe.load import dump, parse, validate
 lazy from flowctl.recipe.load.ambiguous_queues import ambiguous_queue_warnings
@@ -77,6 +78,8 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     """Harmless findings of the import of the application."""
     unset_variables: frozenset[str] = frozenset()
     """The variables that the application looks up, and that have no value."""
+    missing_variables: tuple[MissingVariable, ...] = ()
+    """What its code reads at import and has here, but its tasks would lack."""
     parameters: dict[str, tuple[Argument, ...]] = {}
     """The parameters of the tasks of an `App`, with their schemas, by socket."""
     checkout: Checkout | None = None
@@ -142,6 +145,7 @@ def with_findings(recipe: Recipe, discovery: Discovery) -> Recipe:
         warnings=(*recipe.warnings, *warnings),
         notes=tuple(discovery.notes),
         unset_variables=frozenset(discovery.unset),
+        missing_variables=tuple(discovery.missing),
     )
 
 

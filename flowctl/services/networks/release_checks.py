@@ -23,6 +23,7 @@ from flowctl.errors import Conflict, Denied, FlowError, InvalidInput, NotFound, 
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import PlugSpec
 from flowctl.model.networks.naming import links_networks
+from flowctl.model.networks.words import OF_APPS
 from flowctl.recipe.changes.diff import differences
 from flowctl.services.control import Control
 from flowctl.services.networks.plans import Plan
@@ -55,6 +56,7 @@ lazy from flowctl.services.networks import (
     withdrawn_code,
 )
 lazy from flowctl.services.queues import foreign_queues
+lazy from flowctl.services.sources import missing_variables
 
 
 class Request(Struct, frozen=True, kw_only=True):
@@ -164,6 +166,7 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
     ),
     OfNetworks(lambda control, plans: _with_connection_warnings(control, plans)),
     OfNetworks(lambda control, plans: linked_joins.review(control, plans)),
+    OfNetworks(lambda _control, plans: [_with_missing_variables(plan) for plan in plans]),
     # Commits, canaries and capacity.
     OfRelease(
         lambda control, plans, request: [
@@ -291,6 +294,12 @@ def _steps_of_transaction(
 
     if planned.env_files and planned.env_files.changed:
         yield partial(secret_values.require_key, control)
+
+
+def _with_missing_variables(planned: Plan) -> Plan:
+    if not (missing := planned.recipe.missing_variables):
+        return planned
+    return planned.with_refusal(missing_variables.refusal(missing, is_app=planned.words is OF_APPS))
 
 
 def _with_connection_warnings(control: Control, plans: Sequence[Plan]) -> list[Plan]:

@@ -33,6 +33,7 @@ from flowctl.services.sources.application_hosts import Hosts
 from flowctl.services.sources.application_networks import NetworkChoice
 from flowctl.services.sources.copy_differences import CopyDifferences, source_line
 from flowctl.services.sources.loaded_dotenv import read_dotenv
+from flowctl.services.sources.missing_variables import MissingVariable
 from flowctl.services.sources.probes import Description, HomeImport, Report, probe, report_of
 from flowctl.services.sources.project_files import file_statuses
 from flowctl.services.sources.trial_imports import Trial, try_upload
@@ -43,6 +44,7 @@ lazy from flowctl.services.sources import (
     env_files,
     installed_versions,
     library_variables,
+    missing_variables,
     shell_variables,
     variable_scan,
 )
@@ -86,6 +88,7 @@ class Discovery:
         self.notes: list[str] = []
         self.unset: set[str] = set()
         """The variables that the applications look up, and that have no value."""
+        self.missing: list[MissingVariable] = []
         self.result_seconds = 0.0
         """How long the applications expect flowctl to keep the results of their tasks."""
 
@@ -127,7 +130,9 @@ class Discovery:
             keys["env"] = shell_variables.of_session(os.environ, report.interpreter) | keys["env"]
             names_for_tasks = self._whole_shell(spec, shell_names, looked_up, hosts)
         else:
-            names_for_tasks = self._used_shell_variables(spec, shell_names, looked_up)
+            names_for_tasks = self._used_shell_variables(
+                spec, self._without_missing(spec, report, shell_names), looked_up
+            )
 
         local_reason = ""
         if not is_in_place:
@@ -276,6 +281,17 @@ class Discovery:
         if not hosts.applied or (hosts.others and hosts.pin):
             self.warnings.append(_in_place_sentence(source, report, hosts, reason))
         return True
+
+    def _without_missing(self, spec: ProcessorSpec, report: Report, shell: list[str]) -> list[str]:
+        """Record those of these variables that the import reads and an `env_file` omits."""
+        # The stored values of a file that this machine lacks may have any variable.
+        are_known = all(file.shell or os.path.lexists(file.path) for file in spec.env_file)
+        if self._is_private or not (spec.env_file and are_known):
+            return shell
+
+        missing = missing_variables.among(report.reads, {name: os.environ[name] for name in shell})
+        self.missing += missing.values()
+        return [name for name in shell if name not in missing]
 
     def _whole_shell(
         self, spec: ProcessorSpec, shell: list[str], looked_up: set[str], hosts: Hosts

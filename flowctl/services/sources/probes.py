@@ -9,7 +9,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -22,6 +22,7 @@ from flowctl.base.system.programs import python_of, system_variables
 from flowctl.base.text.formatting import printable
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import Source
+from flowctl.portable.applications.discovery import MODULES
 from flowctl.portable.celery.command_lines import lines_of
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 from flowctl.recipe.load.beat_entries import BeatEntry
@@ -64,6 +65,18 @@ class Description(Struct, frozen=True, kw_only=True):
     """The differences from Celery that cannot lose, repeat or change work."""
 
 
+class VariableRead(Struct, frozen=True, kw_only=True):
+    """A lookup of an environment variable by the project, or by a library for the project."""
+
+    name: str
+    place: str
+    """`FILE:LINE` in the project."""
+    default: str | None = None
+    """The value that the project takes without the variable, if that is known."""
+    modules: list[str] = []
+    """The modules on the stack."""
+
+
 class Report(Struct, frozen=True, kw_only=True):
     """The outcome of importing an application. Paths are absolute."""
 
@@ -75,6 +88,8 @@ class Report(Struct, frozen=True, kw_only=True):
     """What PYTHONPATH and the user's own packages add to its import path; executors get neither."""
     variables: list[str] = []
     """The environment variables that were looked up, set or not."""
+    reads: list[VariableRead] = []
+    """Those lookups that the project has made or asked for."""
     modules: list[str] = []
     distributions: list[str] = []
     """The installed packages that the code of the project imports itself."""
@@ -195,7 +210,22 @@ def _interpreters(folder: Path, project: Path, framework: str) -> Iterator[str]:
 
 def report_of(source: Source, environ: Mapping[str, str], python: str) -> Report:
     """Import an application once; the report has the failure, if there is one."""
-    command = [python, str(_PROGRAM), "discover", source.framework, source.target]
+    arguments = [source.framework, source.target, os.path.realpath(source.project or source.path)]
+    return _discover(python, arguments, Path(source.project, source.path), environ)
+
+
+def report_of_modules(
+    modules: Sequence[str], folder: Path, project: Path, shell: Mapping[str, str]
+) -> Report:
+    """Import the modules of an `App` or a class from a folder, as this process has done."""
+    environ = {name: text for name, text in shell.items() if not name.startswith("FLOWCTL_")}
+    arguments = [MODULES, ",".join(modules), os.path.realpath(project)]
+    return _discover(sys.executable, arguments, folder, environ)
+
+
+def _discover(
+    python: str, arguments: Sequence[str], folder: Path, environ: Mapping[str, str]
+) -> Report:
     # Files instead of pipes, which a process that the import starts would hold open.
     with (
         tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as reports,
@@ -206,8 +236,8 @@ def report_of(source: Source, environ: Mapping[str, str], python: str) -> Report
         report.touch()
 
         with subprocess.Popen(
-            [*command, os.path.realpath(source.project or source.path), str(report)],
-            cwd=Path(source.project, source.path),
+            [python, str(_PROGRAM), "discover", *arguments, str(report)],
+            cwd=folder,
             env={FILES_VARIABLE: files, **system_variables(), **environ, **_SAME_ORDER},
             stdin=subprocess.DEVNULL,
             stdout=output,

@@ -145,7 +145,7 @@ def test_a_recipe_with_env_file_takes_nothing_from_the_shell(
     monkeypatch.setenv("R", "shell")
     (found,) = python_flows.read("recipe.yaml")
     assert [(item.name, len(item.env_file)) for item in found.spec.processors] == [("file", 1)]
-    assert any("do not get: " in warning and "R" in warning for warning in found.warnings)
+    assert [variable.name for variable in found.missing_variables] == ["R"]
 
 
 LOADING = """
