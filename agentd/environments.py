@@ -11,7 +11,6 @@ The cache has its parts in `venvs`, `checkouts`, `git`, `pythons`, `images` and 
 import hashlib
 import os
 import platform
-import re
 import shutil
 import sys
 from collections.abc import Callable, Collection, Mapping
@@ -35,7 +34,7 @@ from agentd.provisioning.allowed_sources import check_assignment
 from agentd.provisioning.builds import BuildLog, build_lock, staging_folder
 from agentd.provisioning.git_urls import passwords
 from agentd.provisioning.installation import add_child_hook, install_on_host
-from agentd.provisioning.interpreters import OLDEST_PYTHON, Interpreter
+from agentd.provisioning.interpreters import Interpreter
 from agentd.provisioning.mirrors import NO_REDIRECTS, git_settings
 from agentd.provisioning.packages import CodePackages, Packages
 from agentd.provisioning.sources import Code, fetch_code
@@ -47,6 +46,7 @@ from flowctl.model.addresses import address_of
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
+from flowctl.model.networks.python_versions import USE_NEWER, why_too_old
 from flowctl.model.networks.snapshots import Blobs
 from flowctl.recipe.dependencies.pyproject import allows
 from flowctl.recipe.load.nodes import is_without_code
@@ -227,10 +227,8 @@ def _existing(python: str, code: Code, cache: Path, log: BuildLog) -> BuiltEnvir
         remedy = "correct `python`, or run the processor on another `host`"
         raise log.fail(f"this host has no interpreter {python}", remedy=remedy)
 
-    named = re.fullmatch(r"python(3)\.(\d+)", Path(python).resolve().name)
-    if named and (int(named[1]), int(named[2])) < OLDEST_PYTHON:
-        message = f"{python} is Python {named[1]}.{named[2]}, which is too old for functions"
-        raise log.fail(message, remedy="use Python 3.11 or newer")
+    if reason := why_too_old(Path(python).resolve().name.removeprefix("python")):
+        raise log.fail(f"{python} is {reason}", remedy=USE_NEWER)
 
     key = _digest(msgspec.json.encode((code.identity, python)))
     cache_use.record(cache, key, Parts("", code.checkout, code.mirror))

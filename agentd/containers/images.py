@@ -26,13 +26,14 @@ from agentd.containers.engine import (
     run_for_build,
 )
 from agentd.provisioning.builds import BuildLog, build_lock, run
-from agentd.provisioning.interpreters import OLDEST_PYTHON, PRINT_VERSION
+from agentd.provisioning.interpreters import PRINT_VERSION
 from flowctl.base import decoding
 from flowctl.base.clock import Clock
 from flowctl.base.system import procfs
 from flowctl.base.system.files import write_atomically
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.container import REGISTRY, Container, Pull, full_name
+from flowctl.model.networks.python_versions import USE_NEWER, why_too_old
 
 FOLDER = "images"
 """The folder of the records in the cache."""
@@ -150,12 +151,8 @@ def prepare(
         write_atomically(path, msgspec.json.encode(record), is_durable=False)
 
     # Not with the start above: the record may be one of a release that accepted this version.
-    if not python and tuple(map(int, record.python.split("."))) < OLDEST_PYTHON:
-        raise log.fail(
-            f"the image {container.image} contains Python {record.python.rpartition('.')[0]}, "
-            "which is too old for functions",
-            remedy="use an image with Python 3.11 or newer",
-        )
+    if not python and (reason := why_too_old(record.python)):
+        raise log.fail(f"the image {container.image} contains {reason}", remedy=USE_NEWER)
 
     return Image(engine, image.id, image.shown, note, image.preload, record.python or "3")
 

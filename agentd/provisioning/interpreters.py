@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 from agentd.provisioning.builds import tool_environment
 from flowctl.errors import BuildFailed
+from flowctl.model.networks.python_versions import OLDEST_PYTHON, USE_NEWER, why_too_old
 from flowctl.recipe.dependencies.pyproject import allows
 
-OLDEST_PYTHON = (3, 11)
 PRINT_VERSION = "import sys; print('python', *sys.version_info[:3])"
 _PROBE = f"{PRINT_VERSION}; print(getattr(sys, '_base_executable', '') or sys.executable)"
 _PROBE_SECONDS = 30.0
@@ -60,10 +60,8 @@ def _fits(interpreter: Interpreter, constraints: Sequence[str]) -> bool:
 
 
 def _missing(python: str, requires_python: str, known: Sequence[Interpreter]) -> BuildFailed:
-    if re.fullmatch(r"3\.\d+(\.\d+)?", python) and int(python.split(".")[1]) < OLDEST_PYTHON[1]:
-        return BuildFailed(
-            f"Python {python} is too old for functions", remedy="use Python 3.11 or newer"
-        )
+    if reason := why_too_old(python):
+        return BuildFailed(f"the processor needs {reason}", remedy=USE_NEWER)
 
     named = (python, requires_python and f"{requires_python} (requires-python)")
     versions = dict.fromkeys(interpreter.full_version for interpreter in sorted(known))

@@ -4,8 +4,9 @@ import os
 import sys
 
 from agentd.execution.os_user import OsUser, check_access
-from agentd.provisioning.interpreters import OLDEST_PYTHON, find_interpreter
+from agentd.provisioning.interpreters import find_interpreter
 from flowctl.errors import BuildFailed, Denied
+from flowctl.model.networks.python_versions import OLDEST_PYTHON
 from tests.support.needs import need
 
 OLDEST = ".".join(map(str, OLDEST_PYTHON))

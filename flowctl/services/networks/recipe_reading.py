@@ -27,7 +27,6 @@ from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.sources.missing_variables import MissingVariable
 lazy from flowctl.base.text import texts
 lazy from flowctl.recipe.load import dump, parse, validate
-lazy from flowctl.recipe.load.ambiguous_queues import ambiguous_queue_warnings
 lazy from flowctl.recipe.load.arguments import unfed_arguments, unfed_text
 lazy from flowctl.recipe.load.kept_comments import with_comments
 lazy from flowctl.recipe.load.layers import by_network
@@ -287,7 +286,6 @@ def warnings(spec: NetworkSpec) -> list[str]:
     """Return what is valid in a network, but probably a mistake."""
     unfed = unfed_arguments(spec, source_text)
     sentences = [unfed_text(socket, missing) for socket, missing in unfed.items()]
-    sentences += ambiguous_queue_warnings(spec)
     return sentences + [
         f"{processor.name} runs one call at a time: "
         "`calls_per_executor` needs a higher `concurrency`"
