@@ -1,6 +1,5 @@
 """Sockets as functions: call one and wait for the result, or send to it without waiting."""
 
-import logging
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -294,13 +293,11 @@ class Socket(PatternPart):
 
         Raises:
             InvalidInput: the socket has no schedule, or the range is invalid or too long.
-            Refused: another user locked the processor.
+            Refused: another user locked the processor, or the range begins before the runs that
+                are remembered.
         """
         address = self._session.address(self._name)
-        backfill = backfills.request(self._session.control, address, str(start), str(end))
-        if backfill.warning:
-            logging.getLogger("flowctl").warning("%s", backfill.warning)
-        return backfill.due
+        return backfills.request(self._session.control, address, str(start), str(end)).due
 
     def _stream(self, values: Iterable[object], ahead: int) -> Iterator[Handle]:
         self._refuse_chosen("a map", "give the timeout to map(), or use send_many()")

@@ -49,6 +49,11 @@ def outer_partition(partition: str) -> str:
     return partition.partition(_INSIDE)[0]
 
 
+def limit_field(limit: PartitionLimit | None) -> str:
+    """Return the `by` of a limit as held calls store it: `*` for none, empty without a limit."""
+    return (limit.by or "*") if limit else ""
+
+
 def limit_in(partition: str, limit: PartitionLimit | None) -> PartitionLimit | None:
     """Return the limit of a partition, given that of its socket."""
     return _ONE_PLACE if limit and limit.concurrency and _INSIDE in partition else limit

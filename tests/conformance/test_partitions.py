@@ -1,5 +1,6 @@
 """Which held call runs next, on both databases; the time is given."""
 
+import json
 from collections.abc import Iterable
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
@@ -19,6 +20,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import NetworkSpec, SocketSpec
 from flowctl.model.networks.limits import Debounce, Fairness, PartitionLimit, Rate
 from flowctl.model.states import CallStatus, Desired
+from flowctl.planning.partitions import limit_field
 from flowctl.planning.unrun_calls import Destination, UnrunCall
 from flowctl.state.db.database import Mode
 from flowctl.state.requests.message_spool import MessageSpool
@@ -408,6 +410,69 @@ def test_a_changed_or_removed_limit_applies_to_held_calls(store: Store) -> None:
         line.spec = SocketSpec(name="sync", limit=limit)
         line.partitions.apply_changes([SOCKET])
         assert (line.take(), line.take()) == (expected, "")
+
+
+def send_orders(line: Line, customers: dict[str, str]) -> None:
+    """Send calls whose inputs have the fields `key` and `customer`."""
+    calls = []
+    for name, customer in customers.items():
+        call = line.held(name)
+        body = json.dumps({"key": call.limit_partition, "customer": customer}).encode()
+        is_by_customer = line.spec.limit and line.spec.limit.by == "customer"
+        calls.append(
+            structs.replace(
+                call,
+                message=structs.replace(call.message, body=body),
+                limit_partition=customer if is_by_customer else call.limit_partition,
+                limit_by=limit_field(line.spec.limit),
+            )
+        )
+    line.partitions.hold(line.sockets, calls, (), line.now)
+
+
+def change_limit(line: Line, **keys: object) -> None:
+    line.spec = structs.replace(line.spec, limit=structs.replace(ONE, **keys))
+    line.partitions.regroup(line.sockets, {}, line.now)
+
+
+@pytest.mark.parametrize("keys", [{"limit": ONE}, {"fair": Fairness(by="key")}], ids=["by", "new"])
+def test_later_calls_wait_for_those_of_another_limit(store: Store, keys: dict[str, object]) -> None:
+    line = Line(store, **keys)  # type: ignore[arg-type]
+    send_orders(line, {"a1": "ann"})
+    assert line.take() == "a1"
+    send_orders(line, {"a2": "bob", "b1": "ann", "c1": "ann"})
+
+    change_limit(line, by="customer")
+    send_orders(line, {"d1": "ann", "e1": "bob"})
+    assert line.take() == "a2"
+    line.end("a1")
+    assert (line.run(3), line.take()) == ("b1 c1 d1", "")
+    line.end("a2")
+    assert (line.run(1), line.take()) == ("e1", "")
+    assert store.dump()["held_call"] == []
+
+
+def test_calls_that_lack_a_renamed_field_keep_their_partitions(store: Store) -> None:
+    line = Line(store, limit=ONE)
+    send_orders(line, {"a1": "", "b1": ""})
+    change_limit(line, by="renamed")
+    line.send("a2")
+    assert (line.take(), line.take()) == ("a1 b1", "")
+
+
+def test_calls_follow_their_limit_to_another_name(store: Store) -> None:
+    shared = structs.replace(ONE, name="account")
+    line = Line(store, limit=shared)
+    partner = Line(store, "shop.p.refund", limit=shared)
+    line.send("a1")  # as a worker of 0.9.0 stores it
+    partner.send("a2")
+    assert (line.take(), partner.take()) == ("a1", "")
+
+    change_limit(line, name="card")
+    line.send("a3")
+    assert (line.take(), partner.take()) == ("", "a2")
+    line.end("a1")
+    assert line.take() == "a3"
 
 
 def test_a_lowered_concurrency_applies_when_the_calls_with_places_have_ended(store: Store) -> None:

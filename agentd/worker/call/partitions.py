@@ -16,6 +16,7 @@ from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.flow import Argument, Track
 from flowctl.model.states import CallStatus
+from flowctl.planning.partitions import limit_field
 
 
 def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
@@ -58,6 +59,7 @@ def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
         limit_name=spec.limit_name(route.socket.queue),
         limit_partition=limited,
         fair_partition=fair,
+        limit_by=limit_field(spec.limit),
     )
 
 

@@ -119,6 +119,15 @@ class HeldCallFeed:
         ended = self._control.store.traffic.partitions.hold(
             sockets, [held for _, held in holds], repeats, paused=paused
         )
+        # The limit may have changed since these calls were admitted.
+        changed = [
+            name
+            for name, spec in sockets.items()
+            if self._sockets.get(name, spec).limit != spec.limit
+        ]
+        if changed and self._assignment:
+            self._regroup(self._assignment, changed)
+
         self._sockets = {
             name: sockets[name] for name in sockets.keys() - self._former_sockets
         } | self._sockets
@@ -211,6 +220,7 @@ class HeldCallFeed:
             name: spec for name, spec in specs.items() if spec.has_partitions or name in used
         }
         if used and sockets != self._sockets:
+            self._regroup(assignment, used)
             partitions.apply_changes(used)
 
         paused = {socket.queue for socket in assignment.sockets if socket.paused}
@@ -224,6 +234,17 @@ class HeldCallFeed:
         self.is_needed = bool(sockets)
         if sockets:
             sys.setswitchinterval(SWITCH_INTERVAL)
+
+    def _regroup(self, assignment: Assignment, names: Collection[QueueName]) -> None:
+        """Put the calls of these sockets under the limits of an assignment."""
+        sockets = [
+            one for one in assignment.served_sockets if one.queue in names and one.spec.limit
+        ]
+        if sockets:
+            self._control.store.traffic.partitions.regroup(
+                {socket.queue: socket.spec for socket in sockets},
+                {socket.queue: socket.task.arguments for socket in sockets if socket.task},
+            )
 
     def _check_leases(self, now: float) -> None:
         """Renew this lease, and recover the calls of workers that lost theirs or are paused."""

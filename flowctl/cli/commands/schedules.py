@@ -10,7 +10,7 @@ from flowctl.cli.commands.show import list_kind
 from flowctl.cli.frame.completion import complete_socket
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import print_message, show_done
+from flowctl.cli.frame.output import show_done
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
@@ -175,8 +175,6 @@ def backfill(
         requested = backfills.request(control, socket, start, end)
         document = {"due": [due.isoformat() for due in requested.due], "covered": requested.covered}
         show_done(session.flags, "schedule", requested.stored.name, requested.sentence, document)
-        if requested.warning:
-            print_message(session.flags, f"warning: {requested.warning}")
         if requested.due:
             report_unserved(session, control, [requested.socket.queue])
 

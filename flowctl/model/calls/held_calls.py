@@ -53,6 +53,8 @@ class HeldCall(Struct, frozen=True, kw_only=True):
     """Its partition by the field of `limit`."""
     fair_partition: str = ""
     """The partition in which it takes turns."""
+    limit_by: str = ""
+    """The `limit_field` of the limit that has chosen `limit_partition`; empty if it is unknown."""
 
 
 class LimitPlace(Struct, frozen=True):

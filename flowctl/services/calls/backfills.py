@@ -13,7 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from flowctl.base.text.formatting import plural
-from flowctl.errors import InvalidInput
+from flowctl.errors import InvalidInput, Refused
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.flow import Socket
@@ -40,19 +40,6 @@ class Backfill(Struct, frozen=True):
     """The due times that will run, in the time zone of the schedule."""
     covered: int
     """The number of due times in the range that have run or will run anyway."""
-    forgotten: int = 0
-    """How many of the first due times are so old that it is unknown whether they have run."""
-
-    @property
-    def warning(self) -> str:
-        """What may run twice; empty if nothing."""
-        if not self.forgotten:
-            return ""
-        return (
-            f"{plural(self.forgotten, 'due time')} up to {self.due[self.forgotten - 1].isoformat()}"
-            " may run a second time, because runs that old are not remembered;"
-            f" to stop the backfill: flowctl schedule pause {shlex.quote(self.stored.address)}"
-        )
 
     @property
     def sentence(self) -> str:
@@ -75,7 +62,8 @@ def request(control: Control, address: str, start: str, end: str = "") -> Backfi
 
     Raises:
         InvalidInput: the socket has no schedule, or the range is invalid or has too many due times.
-        Refused: another user locked the processor or its network.
+        Refused: another user locked the processor or its network, or it is unknown whether the
+            first due times have run.
     """
     socket, stored = schedules.find(control, address)
     control.may_write(Right.OPERATE, socket.network)
@@ -94,8 +82,8 @@ def request(control: Control, address: str, start: str, end: str = "") -> Backfi
     def work() -> tuple[Backfill, Entry | None]:
         missing = _without_runs(control, stored, selected)
         local = [due.astimezone(zone_of(schedule)) for due in missing]
-        forgotten = _count_forgotten(control, stored, missing)
-        backfill = Backfill(socket, stored, local, len(times) - len(missing), forgotten)
+        _refuse_forgotten(control, stored, missing)
+        backfill = Backfill(socket, stored, local, len(times) - len(missing))
         if not missing:
             return backfill, None
         store.scheduling.backfill(stored.fire_name, missing)
@@ -156,12 +144,19 @@ def _without_runs(
     return [due for due in times if not has_run(due)]
 
 
-def _count_forgotten(control: Control, stored: StoredSchedule, times: Sequence[datetime]) -> int:
-    """Return how many of these ascending due times retention may have deleted a run of."""
+def _refuse_forgotten(control: Control, stored: StoredSchedule, times: Sequence[datetime]) -> None:
+    """Refuse these ascending due times if retention may have deleted the run of one."""
     remembered = control.store.scheduling.remembered_since(stored.fire_name)
     if remembered is None:
-        return 0
-    if stored.key:
-        return bisect_left(times, remembered)
-    kept = timedelta(seconds=retention.kept_seconds(control, "samples"))
-    return bisect_left(times, min(remembered, control.clock.now() - kept))
+        return
+    if not stored.key:
+        kept = timedelta(seconds=retention.kept_seconds(control, "samples"))
+        remembered = min(remembered, control.clock.now() - kept)
+
+    if count := bisect_left(times, remembered):
+        first = due_text(stored.schedule, remembered)
+        raise Refused(
+            f"{plural(count, 'due time')} of {stored.name} could run a second time: "
+            f"runs before {first} are not remembered",
+            remedy=f"begin at {first}, and send the task for earlier times that lack a run",
+        )

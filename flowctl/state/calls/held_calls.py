@@ -270,7 +270,7 @@ def _row(call: HeldCall, turn: int) -> Row:
     return (
         call.socket, call.queue, str(call.reason), micros(call.since), call.partition,
         call.due_at and micros(call.due_at), call.limit_name, call.limit_partition,
-        call.fair_partition, message.id, message.attempt, message.run_id,
+        call.fair_partition, call.limit_by, message.id, message.attempt, message.run_id,
         pointer.canvas if pointer else "", rank_of(message.priority), turn,
         encode(_ShortMessage(**structs.asdict(message))),
     )  # fmt: skip

@@ -33,7 +33,7 @@ from flowctl.model.calls.commits import Known
 from flowctl.model.calls.held_calls import HeldCall, HoldReason, LimitPlace, Room, TakenCall
 from flowctl.model.calls.messages import LOW, Message, rank_of
 from flowctl.model.ids import CallId
-from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.flow import Argument, SocketSpec
 from flowctl.model.networks.limits import PartitionLimit
 from flowctl.planning.partitions import (
     SECOND,
@@ -71,7 +71,7 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import select, server_time
 from flowctl.state.db.traffic_tables import HeldCallRow
 from flowctl.state.networks.canvas_deletion import IS_KEPT
-lazy from flowctl.state.calls import debounce_winners, debouncing
+lazy from flowctl.state.calls import changed_limits, debounce_winners, debouncing
 
 Sockets = Mapping[QueueName, SocketSpec]
 """The sockets of one processor, by `network.processor.socket`."""
@@ -340,6 +340,22 @@ class Partitions(Repository):
         where = row.socket.in_(list(sockets)), row.reason.in_([RUNNING, ENDED])
         self.database.change(row.update(due_at=0).where(*where, SQL(f"NOT ({IS_KEPT})")))
         recheck_partitions(self.database, sockets)
+
+    @idempotent_writing
+    def regroup(
+        self,
+        sockets: Sockets,
+        arguments: Mapping[QueueName, Sequence[Argument]],
+        now: datetime | None = None,
+    ) -> None:
+        """Put calls that were stored under another `by` or `name`, or no limit, under this one.
+
+        `arguments` are the parameters of the tasks.
+        """
+        lock_held(self.database, sockets)
+        at = micros(now or server_time(self.database))
+        for socket, spec in sockets.items():
+            changed_limits.regroup(self.database, socket, spec, arguments.get(socket, ()), at)
 
     @reading
     def lengths(self, queues: Collection[QueueName], most: int) -> dict[QueueName, int]:

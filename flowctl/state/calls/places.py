@@ -333,6 +333,12 @@ def _pass_over(database: Database, calls: Sequence[_Waiting]) -> None:
         database.execute(f"UPDATE held_call SET due_at = 0 WHERE {is_new}")
 
 
+def wake_partitions(database: Database, partitions: Sequence[Partition]) -> None:
+    """Let the workers of the calls that wait in these partitions look for free places."""
+    waiting = _first_waiting(database, partitions, 1)
+    _pass_over(database, [call for calls in waiting.values() for call in calls])
+
+
 def fill_places(database: Database, limits: Limits, active: Collection[str], now: int) -> None:
     """Give the free places of these partitions to their first waiting calls.
 

@@ -283,6 +283,7 @@ class HeldCallRow(Table):
     limit_name = TextField()
     limit_partition = TextField()
     fair_partition = TextField()
+    limit_by = TextField()
     turn = BigIntegerField()
     next_start = BigIntegerField()
     lease = TextField()

@@ -68,8 +68,7 @@ def _split_range(argument: str) -> tuple[str, str]:
 
 
 def _run_backfill(control: Control, target: Target, argument: str) -> str:
-    backfill = backfills.request(control, target.address, *_split_range(argument))
-    return "; ".join(filter(None, (backfill.sentence, backfill.warning)))
+    return backfills.request(control, target.address, *_split_range(argument)).sentence
 
 
 def _backfill_arguments(target: Target, argument: str) -> list[str]:

@@ -364,15 +364,18 @@ def test_fire_has_the_present_as_its_due_time(plain):
     assert not message.scheduled
 
 
-def test_a_backfill_warns_of_due_times_whose_runs_are_forgotten(plain, monkeypatch):
+def test_a_backfill_refuses_due_times_whose_runs_are_forgotten(plain, monkeypatch):
     monkeypatch.setattr("flowctl.state.fleet.scheduling.KEPT_RUNS", 2)
     plain.schedule(cron="@daily")
-    assert not plain.backfill("2026-03-01", "2026-03-04").warning
+    plain.backfill("2026-03-01", "2026-03-04")
     assert plain.after(1) == 4
     plain.control.store.scheduling.expire(plain.clock.now() + timedelta(days=1))
-    again = plain.backfill("2026-03-01", "2026-03-05")
-    assert [due.day for due in again.due] == [1, 2, 5]
-    assert again.warning.startswith("2 due times up to 2026-03-02T00:00:00+00:00 may run a second")
+    with pytest.raises(Refused, match=r"2 due times of .* could run a second time") as raised:
+        plain.backfill("2026-03-01", "2026-03-05")
+    assert plain.after(1) == 0
+
+    start = raised.value.remedy.split()[2].rstrip(",")
+    assert [due.day for due in plain.backfill(start, "2026-03-05").due] == [5]
 
 
 @pytest.mark.parametrize(
