@@ -62,7 +62,7 @@ def make_cluster(site: Site, admin: Administrator) -> None:
     """Install a cluster with a secret, a channel, a colleague, a sender and a waiting call."""
     site.start("h1", "h2", "h3")
     plan = admin.run("host", "install", "h1", "h2", "h3", "--servers", "h1").stderr
-    assert f"h3    back up every night at 04:15 into {BACKUPS}, for 14 days" in plan
+    assert f"h3    back up twice an hour into {BACKUPS}, for 14 days" in plan
     assert f"keep a copy of {recovery_keys(admin)} away from the hosts" in plan
     (admin.home / "shop.yaml").write_text(RECIPE)
     admin.run("apply", "shop.yaml")
@@ -138,7 +138,7 @@ def cluster(site: Site, admin: Administrator) -> None:
 
 @pytest.mark.usefixtures("cluster")
 def test_backups_are_on_and_closed_to_tasks(site: Site, admin: Administrator) -> None:
-    assert "04:15:00" in site.sh("h3", "systemctl list-timers flowctl-backup.timer")
+    assert "15,45:00 UTC" in site.sh("h3", "systemctl show flowctl-backup.timer")
     assert re.search(
         r"backups +ok +the last good backup is .* old, on h3", admin.run("doctor").stdout
     )

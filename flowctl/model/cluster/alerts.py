@@ -48,7 +48,7 @@ METRICS: dict[str, dict[str, str]] = {
     "adaptor": {"failing": "seconds for which it has taken no events"},
     "extension": {"faulty": "1 while it gives no usable result"},
     "certificate": {"expires": "seconds until it expires"},
-    "backup": {"age": "seconds since the last good one, if they are made every night"},
+    "backup": {"age": "seconds since the last good one, if they are automatic"},
 }
 """The metrics of each kind."""
 

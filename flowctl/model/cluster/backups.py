@@ -5,21 +5,25 @@ from datetime import datetime, timedelta
 
 from msgspec import Struct
 
-NIGHTLY = "nightly"
+AUTOMATIC = "nightly"
 MANUAL = "manual"
 """The kinds of backups: those of the timer of `flowctl host install`, and of `flowctl backup`."""
 KEPT = timedelta(days=14)
-"""The age at which a nightly backup is deleted, unless it is the last one."""
+"""The age at which the last automatic backup of a day is deleted, unless there is no later one."""
+ALL_KEPT = timedelta(hours=2)
+"""The age at which the other automatic backups are deleted."""
+MISSED = timedelta(hours=2)
+"""The age of the last backup that shows that several automatic ones were missed."""
 OVERDUE = timedelta(hours=26)
-"""The age of the last backup that shows that a night was missed."""
+"""The age of the last backup that shows that a whole day was missed."""
 
 
 class BackupRecord(Struct, frozen=True, kw_only=True):
-    """The last good backup of one kind; for nightly ones also how they are made."""
+    """The last good backup of one kind; for automatic ones also how they are made."""
 
     kind: str
     host: str = ""
-    """The host that makes them; empty if nightly ones are turned off."""
+    """The host that makes them; empty if automatic ones are turned off."""
     bucket: str = ""
     """The URL of the bucket that gets them; empty if the host keeps them."""
     servers: str = ""
@@ -43,9 +47,9 @@ class BackupRecord(Struct, frozen=True, kw_only=True):
         return f"in {self.bucket.partition('?')[0]}" if self.bucket else f"on {self.host}"
 
 
-def nightly_of(records: Iterable[BackupRecord]) -> BackupRecord | None:
-    """Return the record of the nightly backups; None if they were never set up."""
-    return next((record for record in records if record.kind == NIGHTLY), None)
+def automatic_of(records: Iterable[BackupRecord]) -> BackupRecord | None:
+    """Return the record of the automatic backups; None if they were never set up."""
+    return next((record for record in records if record.kind == AUTOMATIC), None)
 
 
 def last_good(records: Iterable[BackupRecord]) -> BackupRecord | None:

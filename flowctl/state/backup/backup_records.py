@@ -4,16 +4,16 @@ from datetime import datetime
 
 from msgspec import structs
 
-from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
+from flowctl.model.cluster.backups import AUTOMATIC, BackupRecord
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import delete, insert, load, update
 from flowctl.state.db.tables import BackupRow
 
-_IS_NIGHTLY = BackupRow.kind == NIGHTLY
+_IS_AUTOMATIC = BackupRow.kind == AUTOMATIC
 
 
 class BackupRecords(Repository):
-    """When the last good backups were made, and how the nightly ones are set up."""
+    """When the last good backups were made, and how the automatic ones are set up."""
 
     @reading
     def records(self) -> list[BackupRecord]:
@@ -28,10 +28,10 @@ class BackupRecords(Repository):
 
     @writing
     def note_success(self, at: datetime, file: str) -> None:
-        """Record a good nightly backup."""
-        update(self.database, BackupRow, [_IS_NIGHTLY], good_at=at, file=file, failure="")
+        """Record a good automatic backup."""
+        update(self.database, BackupRow, [_IS_AUTOMATIC], good_at=at, file=file, failure="")
 
     @writing
     def note_failure(self, failure: str) -> None:
-        """Record why a nightly backup has failed."""
-        update(self.database, BackupRow, [_IS_NIGHTLY], failure=failure)
+        """Record why an automatic backup has failed."""
+        update(self.database, BackupRow, [_IS_AUTOMATIC], failure=failure)

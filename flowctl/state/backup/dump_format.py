@@ -33,7 +33,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
     began_at: datetime | None = None
     """When the queues were first read; messages that were sent later may be missing."""
     credentials: str = ""
-    """Passwords and keys, encrypted with the recovery key; only in nightly backups."""
+    """Passwords and keys, encrypted with the recovery key; only in automatic backups."""
 
 
 class TableHeader(msgspec.Struct, frozen=True, kw_only=True):

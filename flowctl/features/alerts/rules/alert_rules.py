@@ -21,7 +21,7 @@ from flowctl.base.config.toml_source import Written
 from flowctl.base.text.formatting import count, duration, number_of, plural, size
 from flowctl.model.addresses import address_of, queue_prefix
 from flowctl.model.cluster.alerts import METRICS, Rule
-from flowctl.model.cluster.backups import OVERDUE
+from flowctl.model.cluster.backups import MISSED
 from flowctl.model.networks.naming import nearest
 from flowctl.planning.findings import WAITING
 
@@ -98,7 +98,7 @@ DEFAULTS = (
     Rule(name="adaptor-failing", kind="adaptor", metric="failing", above=30),
     Rule(name="extension-faulty", kind="extension", metric="faulty", above=0),
     Rule(name="certificate-expiring", kind="certificate", metric="expires", below=14 * 86_400),
-    Rule(name="backup-old", kind="backup", metric="age", above=OVERDUE.total_seconds()),
+    Rule(name="backup-old", kind="backup", metric="age", above=MISSED.total_seconds()),
     Rule(name="canary-undecided", kind="rollout", metric="undecided", above=0),
     Rule(name="canary-withdrawn", kind="rollout", metric="withdrawn", above=0),
 )

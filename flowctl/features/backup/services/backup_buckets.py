@@ -1,4 +1,4 @@
-"""Nightly backups in an S3-compatible bucket."""
+"""Automatic backups in an S3-compatible bucket."""
 
 import hashlib
 from collections.abc import Iterator

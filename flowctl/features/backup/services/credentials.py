@@ -1,4 +1,4 @@
-"""The credentials in a nightly backup, which only the operator's recovery key decrypts.
+"""The credentials in an automatic backup, which only the operator's recovery key decrypts.
 
 Hosts have just the public part of that key. So whoever reads a backup, or the files of the host
 that makes it, gets no key of the servers' authority.

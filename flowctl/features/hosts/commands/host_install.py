@@ -21,8 +21,8 @@ from flowctl.features.hosts.commands import host_commands, servers_option
 from flowctl.features.hosts.commands.host_commands import Hosts, Key, Path
 from flowctl.features.hosts.commands.host_completion import complete_host
 from flowctl.features.hosts.commands.host_progress import HostProgress
+from flowctl.features.hosts.rules.automatic_backups import NONE, OFF, BackupLocation
 from flowctl.features.hosts.rules.host_install import RequestedOptions
-from flowctl.features.hosts.rules.nightly_backups import NONE, OFF, BackupLocation
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.backups.backup_setup import BackupSetup
 from flowctl.features.hosts.services.cluster_facts import ClusterFacts
@@ -62,7 +62,7 @@ Backups = Annotated[
     typer.Option(
         "--backups",
         metavar="PLACE",
-        help="Keep nightly backups on this one of the hosts, in s3://BUCKET/PREFIX, or none "
+        help="Keep automatic backups on this one of the hosts, in s3://BUCKET/PREFIX, or none "
         "(default: a host without the servers).",
         autocompletion=complete_host,
     ),
@@ -261,8 +261,8 @@ def _install_hosts(
 
         plan = list(installation.plan(settings.state, settings.broker))
         facts = cluster_facts.read(control)
-        backups = setup if setup.applies_without_servers(facts.nightly) else None
-        notes = [] if backups or facts.nightly else backup_setup.missing_warnings(settings)
+        backups = setup if setup.applies_without_servers(facts.automatic) else None
+        notes = [] if backups or facts.automatic else backup_setup.missing_warnings(settings)
         _confirm(session, plan, installation, backups, facts, yes=yes, notes=notes)
 
         with progress:
@@ -324,8 +324,8 @@ def _confirm(
     arriving = cluster_facts.arriving_hosts(facts, installation.surveyed) if facts else []
     plan += [(name, "leave its present cluster for this one") for name in arriving]
     if backups and facts:
-        plan += backups.plan(facts.nightly, facts.hosts)
-        warnings += backups.warnings(facts.nightly, facts.hosts)
+        plan += backups.plan(facts.automatic, facts.hosts)
+        warnings += backups.warnings(facts.automatic, facts.hosts)
 
     show_plan(session, plan, warnings)
     if arriving and facts and facts.is_empty:

@@ -19,7 +19,7 @@ from flowctl.features.hosts.commands.host_commands import Key
 from flowctl.features.hosts.commands.host_completion import complete_host
 from flowctl.features.hosts.commands.host_install import report_context, show_plan
 from flowctl.features.hosts.commands.host_progress import HostProgress
-from flowctl.features.hosts.rules.nightly_backups import NONE
+from flowctl.features.hosts.rules.automatic_backups import NONE
 from flowctl.features.hosts.rules.servers import members
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.backups.backup_sources import LocalBackup
@@ -78,7 +78,7 @@ def recover(
     key: Key = "",
     yes: Yes = False,
 ) -> None:
-    """Recover a cluster whose servers are lost, from its nightly backup.
+    """Recover a cluster whose servers are lost, from its automatic backup.
 
     The command installs new servers with the former passwords, restores the backup, and moves the
     surviving hosts. It shows its plan and what is lost, asks, and can be repeated if it is

@@ -42,7 +42,7 @@ def upgrade(
     first; if one fails, nothing is changed. A host whose daemons do not work with the new version
     returns to its earlier one, unless a migration excludes that, and the remaining hosts keep
     theirs. An upgrade of all hosts also updates the settings of replicated servers, and gives
-    nightly backups to a cluster that has none.
+    automatic backups to a cluster that has none.
     """  # noqa: E501
     session = session_of(ctx)
     host_commands.check_outcome_columns(session)

@@ -14,11 +14,11 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, json_line
 from flowctl.cli.frame.session import read_stdin, session_of
 from flowctl.cli.frame.streams import write_stderr
-from flowctl.features.backup.services.nightly import BackupJob
+from flowctl.features.backup.services.automatic import BackupJob
+from flowctl.features.hosts.rules.automatic_backups import FOLDER
 from flowctl.features.hosts.rules.host_install import HostConfig
-from flowctl.features.hosts.rules.nightly_backups import FOLDER
 from flowctl.features.hosts.services.host_logins import PasswordRequest
-lazy from flowctl.features.backup.services import nightly
+lazy from flowctl.features.backup.services import automatic
 lazy from flowctl.features.hosts.rules import host_install
 lazy from flowctl.features.hosts.services import app_check, host_daemons, host_trial
 lazy from flowctl.features.hosts.services.backups import backup_timer
@@ -76,15 +76,15 @@ def halt() -> None:
 
 @app.command(name="timer")
 def timer() -> None:
-    """Set up the nightly backups with the settings that are on stdin."""
+    """Set up the automatic backups with the settings that are on stdin."""
     backup_timer.install(host_install.request(read_stdin(), BackupJob))
 
 
 @app.command(name="backup")
 def backup(ctx: typer.Context) -> None:
-    """Make a nightly backup; its service runs this."""
+    """Make an automatic backup; its service runs this."""
     with session_of(ctx).control() as control:
-        file = nightly.make(control, backup_timer.read_job(), Path(FOLDER))
+        file = automatic.make(control, backup_timer.read_job(), Path(FOLDER))
     emit(json_line({"file": str(file)}))
 
 

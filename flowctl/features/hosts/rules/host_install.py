@@ -29,7 +29,7 @@ from flowctl.base.config import installed_cluster, url_files
 from flowctl.base.config.addresses import with_login
 from flowctl.errors import InvalidInput, Refused
 from flowctl.features.hosts.rules import python_build
-from flowctl.features.hosts.rules.nightly_backups import TIMER
+from flowctl.features.hosts.rules.automatic_backups import TIMER
 
 LEAST = (3, 15)
 _LEAST = f"{LEAST[0]}.{LEAST[1]}"
@@ -291,7 +291,7 @@ class HostFacts(Struct, frozen=True, kw_only=True):
     stale: tuple[str, ...] = ()
     """The releases whose Python is gone or has another version, as after a system upgrade."""
     backup_time: str = ""
-    """When it makes the nightly backups; empty if it makes none."""
+    """When it makes the automatic backups; empty if it makes none."""
 
 
 class RequestedOptions(Struct, frozen=True, kw_only=True):

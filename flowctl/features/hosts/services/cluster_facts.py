@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from flowctl.features.hosts.services.host_survey import SurveyedHost
-from flowctl.model.cluster.backups import BackupRecord, nightly_of
+from flowctl.model.cluster.backups import BackupRecord, automatic_of
 from flowctl.services.control import Control
 lazy from flowctl.features.hosts.services import addresses
 
@@ -18,7 +18,7 @@ class ClusterFacts(Struct, frozen=True, kw_only=True):
     hosts: tuple[str, ...] = ()
     agents: frozenset[str] = frozenset()
     """The names of its agents, also of those whose installation is incomplete."""
-    nightly: BackupRecord | None = None
+    automatic: BackupRecord | None = None
 
 
 def read(control: Control) -> ClusterFacts:
@@ -29,7 +29,7 @@ def read(control: Control) -> ClusterFacts:
         is_empty=not control.store.flows.networks(),
         hosts=tuple(host.name for host in hosts),
         agents=frozenset((*control.store.hosts.agents(), *(host.agent_name for host in listed))),
-        nightly=nightly_of(control.store.backups.records()),
+        automatic=automatic_of(control.store.backups.records()),
     )
 
 

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterator, Sequence
 
 from flowctl.errors import FlowError
+from flowctl.features.hosts.rules.automatic_backups import OFF, BackupLocation
 from flowctl.features.hosts.rules.host_install import RequestedOptions
-from flowctl.features.hosts.rules.nightly_backups import OFF, BackupLocation
 from flowctl.features.hosts.rules.servers import member_settings, members
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.backups.backup_setup import BackupSetup
@@ -13,7 +13,7 @@ from flowctl.features.hosts.services.installation import HERE, Installation
 from flowctl.features.hosts.services.servers.servers_host import ServersHost
 from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts
 from flowctl.services.control import Control
-lazy from flowctl.features.hosts.rules import nightly_backups
+lazy from flowctl.features.hosts.rules import automatic_backups
 lazy from flowctl.features.hosts.services import addresses, host_install
 lazy from flowctl.features.hosts.services.backups import backup_setup
 lazy from flowctl.features.hosts.services.servers import member_setup, server_context
@@ -24,9 +24,9 @@ def servers_of(control: Control) -> list[HostAddress]:
     in_urls = server_context.installed_host(control.settings)
     if not in_urls:
         return []
-    nightly = backup_setup.read_nightly(control)
+    automatic = backup_setup.read_automatic(control)
     # The record has their names for `ssh`, which may be aliases.
-    names = nightly.servers if nightly and nightly.servers else in_urls
+    names = automatic.servers if automatic and automatic.servers else in_urls
     return addresses.resolve_addresses(control, names.split(","))
 
 
@@ -42,7 +42,7 @@ class ClusterUpdate:
         # The upgrade itself reports a host that does not answer.
         self._installation = Installation(hosts, RequestedOptions(), lambda _name, _line: None)
         self._installation.survey()
-        self._nightly = backup_setup.read_nightly(control)
+        self._automatic = backup_setup.read_automatic(control)
         self._listed = [host.name for host in addresses.known_addresses(control)]
         self._members: list[ServersHost] = []
         """Those with outdated settings."""
@@ -62,7 +62,7 @@ class ClusterUpdate:
             FlowError: backups are requested, and a host of the servers cannot be entered.
         """
         self._is_offer = requested is None
-        has_backups = requested is not None or self._nightly is None
+        has_backups = requested is not None or self._automatic is None
 
         carriers = None
         try:
@@ -98,9 +98,9 @@ class ClusterUpdate:
             yield member.name, member_settings.CHANGE
         for name, surveyed in self._installation.surveyed.items():
             time = surveyed.facts.backup_time
-            yield from ((name, line) for line in nightly_backups.describe_time(time))
+            yield from ((name, line) for line in automatic_backups.describe_time(time))
         if self._backups:
-            yield from self._backups.plan(self._nightly, self._listed)
+            yield from self._backups.plan(self._automatic, self._listed)
 
     def warnings(self) -> Iterator[tuple[str, str]]:
         """Yield each warning with the name of its host."""
@@ -113,10 +113,10 @@ class ClusterUpdate:
                 yield name, "warning: without a scheduler, it cannot report the loss of the others"
                 yield name, f"try: flowctl host install {name} --scheduler"
         if self._backups:
-            yield from self._backups.warnings(self._nightly, self._listed)
-            if self._is_offer and self._backups.plan(self._nightly, self._listed):
-                yield HERE, "to upgrade without nightly backups, add --backups none"
-        elif self._nightly is None:
+            yield from self._backups.warnings(self._automatic, self._listed)
+            if self._is_offer and self._backups.plan(self._automatic, self._listed):
+                yield HERE, "to upgrade without automatic backups, add --backups none"
+        elif self._automatic is None:
             yield from backup_setup.missing_warnings(self._control.settings)
 
     def update_members(self) -> None:

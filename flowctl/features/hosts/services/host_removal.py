@@ -14,7 +14,7 @@ from flowctl.features.hosts.services.host_install import (
     find_agent,
 )
 from flowctl.features.hosts.services.ssh import LONG, Shell
-from flowctl.model.cluster.backups import nightly_of
+from flowctl.model.cluster.backups import automatic_of
 from flowctl.model.states import GONE, Desired
 from flowctl.services.control import Control
 lazy from flowctl.features.hosts.rules import host_install as plans
@@ -32,7 +32,7 @@ def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) 
         Refused: it belongs to another cluster.
     """
     control.may_write()
-    record = nightly_of(control.store.backups.records())
+    record = automatic_of(control.store.backups.records())
 
     with host_access.connect(host, report) as shell:
         facts = host_install.probe(shell, host)

@@ -7,8 +7,8 @@ from flowctl.errors import Denied, Refused
 from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts, InstalledConfig
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_install import Report
+lazy from flowctl.features.hosts.rules import automatic_backups, python_build
 lazy from flowctl.features.hosts.rules import host_install as plans
-lazy from flowctl.features.hosts.rules import nightly_backups, python_build
 lazy from flowctl.features.hosts.services import host_access, host_certificates, host_install
 
 
@@ -78,7 +78,7 @@ def describe(surveyed: SurveyedHost, config: HostConfig, package: str) -> Iterat
     if surveyed.config and not surveyed.config.accounts:
         yield "give accounts to the daemons that have the owner's URLs, if the servers allow it"
     yield from _changed_options(before, config)
-    yield from nightly_backups.describe_time(facts.backup_time)
+    yield from automatic_backups.describe_time(facts.backup_time)
 
 
 def describe_python(facts: HostFacts, package: str) -> Iterator[str]:

@@ -15,7 +15,7 @@ from flowctl.base import decoding
 from flowctl.base.config import credentials, toml_source
 from flowctl.base.system.users import find_account, is_root
 from flowctl.errors import Denied, InvalidInput, Refused
-from flowctl.features.hosts.rules.nightly_backups import FORMER_TIME, TIME, TIMER
+from flowctl.features.hosts.rules.automatic_backups import FORMER_TIME, TIME, TIMER
 from flowctl.services.daemons.distribution import REINSTALL
 from flowctl.services.daemons.local_daemons import message_of
 lazy from flowctl.features.hosts.services import subordinate_ids

@@ -29,7 +29,7 @@ from flowctl.features.monitoring.jobs.stranded import StrandedMeter
 from flowctl.features.monitoring.services.certificates import Certificate
 from flowctl.model.addresses import QueueName, is_dead, network_of, split_queue
 from flowctl.model.cluster.alerts import METRICS, Alert, Rule
-from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
+from flowctl.model.cluster.backups import AUTOMATIC, BackupRecord
 from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent
@@ -500,11 +500,13 @@ def extension_readings(
 def backup_readings(
     records: Sequence[BackupRecord], now: datetime
 ) -> dict[Subject, tuple[float, str]]:
-    """Return the age of the last good backup with its text, if backups are made every night."""
+    """Return the age of the last good backup with its text, if backups are automatic."""
     seconds = backup_findings.seconds_without_backup(records, now)
     if seconds is None:
         return {}
-    return {("backup", "", NIGHTLY, "age"): (seconds, backup_findings.describe_delay(records, now))}
+    return {
+        ("backup", "", AUTOMATIC, "age"): (seconds, backup_findings.describe_delay(records, now))
+    }
 
 
 def seconds_overdue(socket: Socket, last: datetime | None, now: datetime) -> float | None:

@@ -21,7 +21,7 @@ class HostWithRoles(HostRow, frozen=True):
     rabbitmq: str = ""
     scheduler: str = ""
     backup: BackupRecord | None = None
-    """The nightly backups, if it makes them."""
+    """The automatic backups, if it makes them."""
 
 
 class HostListing(Struct, frozen=True):
@@ -37,7 +37,7 @@ def assign(
     installed: Sequence[Host],
     members: Sequence[Member],
     schedulers: Sequence[Scheduler],
-    nightly: BackupRecord | None,
+    automatic: BackupRecord | None,
     *,
     here: str,
 ) -> HostListing:
@@ -63,14 +63,14 @@ def assign(
 
         roles = {member.service: _role(member, members) for member in own_members}
         running = [scheduler for scheduler in own_schedulers if scheduler.is_running]
-        makes_backups = nightly and host and host.name == nightly.host
+        makes_backups = automatic and host and host.name == automatic.host
         listed.append(
             HostWithRoles(
                 **structs.asdict(row),
                 postgres=roles.get(POSTGRES, ""),
                 rabbitmq=roles.get(RABBITMQ, ""),
                 scheduler=min((own.role for own in running or own_schedulers), default=""),
-                backup=nightly if makes_backups else None,
+                backup=automatic if makes_backups else None,
             )
         )
 

@@ -7,7 +7,7 @@ from socket import gethostname
 
 from flowctl.errors import Denied
 from flowctl.features.monitoring.rules.host_roles import HostListing
-from flowctl.model.cluster.backups import BackupRecord, nightly_of
+from flowctl.model.cluster.backups import BackupRecord, automatic_of
 from flowctl.model.cluster.servers import Member
 from flowctl.model.networks.reservations import Offer
 from flowctl.model.summaries import HostRow
@@ -26,14 +26,14 @@ def list_hosts(control: Control, members: Sequence[Member]) -> HostListing:
         fleet.hosts(control),
         members,
         fleet.schedulers(control),
-        _nightly(control),
+        _automatic(control),
         here=gethostname(),
     )
 
 
-def _nightly(control: Control) -> BackupRecord | None:
+def _automatic(control: Control) -> BackupRecord | None:
     with suppress(Denied):
-        return nightly_of(control.store.backups.records())
+        return automatic_of(control.store.backups.records())
     return None
 
 

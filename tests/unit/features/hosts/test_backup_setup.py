@@ -1,9 +1,13 @@
-"""Who sets the nightly backups up, with which recovery key, and what the plan warns of."""
+"""Who sets the automatic backups up, with which recovery key, and what the plan warns of."""
 
 import dataclasses
-import zoneinfo
+import os
+import re
+import shutil
+import subprocess
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
+from itertools import pairwise
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -15,9 +19,9 @@ from msgspec.structs import replace
 from flowctl.base.config.settings import Settings, load
 from flowctl.errors import FlowError, Refused
 from flowctl.features.backup.services import credentials
-from flowctl.features.backup.services.nightly import BackupJob
+from flowctl.features.backup.services.automatic import BackupJob
+from flowctl.features.hosts.rules.automatic_backups import OFF, TIME, BackupLocation
 from flowctl.features.hosts.rules.host_install import HostFacts
-from flowctl.features.hosts.rules.nightly_backups import OFF, TIME, BackupLocation
 from flowctl.features.hosts.rules.servers.facts import ServersFacts
 from flowctl.features.hosts.services import host_access, host_install, host_survey, systemd_units
 from flowctl.features.hosts.services.addresses import HostAddress
@@ -27,12 +31,13 @@ from flowctl.features.hosts.services.cluster_update import ClusterUpdate
 from flowctl.features.hosts.services.host_survey import SurveyedHost
 from flowctl.features.hosts.services.servers import authority, servers_hosts
 from flowctl.features.hosts.services.ssh import Shell
-from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
+from flowctl.model.cluster.backups import AUTOMATIC, BackupRecord
 from flowctl.model.cluster.hosts import Host
 from flowctl.services.control import Control
+from tests.support.needs import need
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
-ON_H3 = BackupRecord(kind=NIGHTLY, host="h3", since=NOW)
+ON_H3 = BackupRecord(kind=AUTOMATIC, host="h3", since=NOW)
 BUCKET = BackupLocation(bucket="s3://backups")
 
 
@@ -154,7 +159,7 @@ def test_own_servers_get_backups_by_default_on_a_host_without_the_database(
     default = backup_setup(dataclasses.replace(control.settings, state="postgresql://h3/flowctl"))
     assert default.applies_without_servers(None)
     host, change = default.plan(None, [])[0]
-    assert (host, change[:19]) == ("h2", "back up every night")
+    assert (host, change[:21]) == ("h2", "back up twice an hour")
     assert not default.applies_without_servers(ON_H3)
     assert not default.applies_without_servers(replace(ON_H3, host=""))
 
@@ -192,7 +197,7 @@ def test_an_upgrade_offers_backups_and_new_settings(
     update, _ = planned_update(control, monkeypatch, None)
     plan = list(update.plan())
     assert [host for host, _ in plan] == ["m1", "m2", "m3", "h3", "here"]
-    assert plan[3][1].startswith("back up every night")
+    assert plan[3][1].startswith("back up twice an hour")
     assert str(credentials.key_file(control.settings)) in plan[4][1]
     assert list(update.warnings())[-1][1].endswith("add --backups none")
 
@@ -211,13 +216,13 @@ def test_an_upgrade_offers_no_backups_after_they_were_declined(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("before", "after"), [("03:15", TIME), ("01:00", "01:00"), (TIME, TIME)])
+@pytest.mark.parametrize(("before", "after"), [("04:15", TIME), ("01:00", "01:00"), (TIME, TIME)])
 def test_an_upgrade_moves_only_the_former_time_of_the_backups(
     control: Control, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, before: str, after: str
 ) -> None:
     control.store.backups.put(ON_H3)
     update, _ = planned_update(control, monkeypatch, None, before)
-    assert (("h3", f"move the nightly backup from {before} to {TIME}") in update.plan()) == (
+    assert (("h3", f"back up twice an hour instead of at {before}") in update.plan()) == (
         before != after
     )
     timer = tmp_path / backup_timer.TIMER
@@ -287,14 +292,11 @@ def test_the_plan_warns_if_the_backups_can_be_lost_with_two_members(
 
 
 @pytest.mark.slow
-def test_the_time_of_the_backups_exists_on_each_day_in_each_zone() -> None:
-    first = datetime.fromisoformat(f"2027-01-01T{TIME}")
-    nights = [first + timedelta(days) for days in range(365)]
-    zones = map(zoneinfo.ZoneInfo, zoneinfo.available_timezones() | {"Europe/Helsinki"})
-    skipped = [
-        (zone, night)
-        for zone in zones
-        for night in nights
-        if zone.utcoffset(night) < zone.utcoffset(night.replace(fold=1))
-    ]
-    assert skipped == []
+def test_systemd_starts_a_backup_twice_an_hour_while_the_clocks_change() -> None:
+    need(shutil.which("systemd-analyze") is not None, "systemd-analyze")
+    command = ["systemd-analyze", "calendar", "--iterations=8", "--base-time=2027-10-30 23:00 UTC"]
+
+    output = subprocess.check_output([*command, TIME], text=True, env=os.environ | {"TZ": "CET"})
+
+    times = [datetime.fromisoformat(text) for text in re.findall(r"UTC\): \w+ (.*) UTC", output)]
+    assert [later - earlier for earlier, later in pairwise(times)] == [timedelta(minutes=30)] * 7

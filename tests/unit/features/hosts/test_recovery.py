@@ -14,9 +14,9 @@ from flowctl.cli.frame.session import Flags
 from flowctl.errors import InvalidInput, NotFound, Refused, Unavailable
 from flowctl.features.backup.services import backups
 from flowctl.features.hosts.commands import host_commands, host_recover
-from flowctl.features.hosts.rules import nightly_backups, recovery
+from flowctl.features.hosts.rules import automatic_backups, recovery
+from flowctl.features.hosts.rules.automatic_backups import OFF, BackupLocation
 from flowctl.features.hosts.rules.host_install import HostFacts, InstalledConfig, RequestedOptions
-from flowctl.features.hosts.rules.nightly_backups import OFF, BackupLocation
 from flowctl.features.hosts.rules.recovery import HostFate
 from flowctl.features.hosts.rules.servers.facts import ServersFacts
 from flowctl.features.hosts.services import cluster_facts, host_survey
@@ -26,7 +26,7 @@ from flowctl.features.hosts.services.backups.backup_sources import FormerAgent
 from flowctl.features.hosts.services.host_survey import SurveyedHost
 from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts
 from flowctl.features.hosts.services.ssh import Shell
-from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
+from flowctl.model.cluster.backups import AUTOMATIC, BackupRecord
 from flowctl.model.cluster.hosts import Host
 from flowctl.services.control import Control
 from tests.support.command import ROOT
@@ -35,8 +35,8 @@ NOW = datetime(2030, 1, 1, tzinfo=UTC)
 BUCKET = "s3://backups"
 
 
-def nightly(host: str, bucket: str = "") -> BackupRecord:
-    return BackupRecord(kind=NIGHTLY, host=host, bucket=bucket, servers="h1", since=NOW)
+def automatic(host: str, bucket: str = "") -> BackupRecord:
+    return BackupRecord(kind=AUTOMATIC, host=host, bucket=bucket, servers="h1", since=NOW)
 
 
 @pytest.mark.parametrize(
@@ -45,15 +45,15 @@ def nightly(host: str, bucket: str = "") -> BackupRecord:
         (None, None, "h1 h2 h3", BackupLocation(host="h3")),
         (None, None, "h1", BackupLocation(host="h1")),
         (None, None, "", None),
-        (None, nightly("h2"), "h1 h3", BackupLocation(host="h2")),
-        (None, nightly("h1"), "h2", BackupLocation(host="h2")),
-        (None, nightly("removed", BUCKET), "h2", BackupLocation(host="h2", bucket=BUCKET)),
-        (None, nightly(""), "h2", OFF),
-        (OFF, nightly("h2"), "h2", OFF),
-        (BackupLocation(host="h1"), nightly("h2", BUCKET), "h1 h2", BackupLocation(host="h1")),
+        (None, automatic("h2"), "h1 h3", BackupLocation(host="h2")),
+        (None, automatic("h1"), "h2", BackupLocation(host="h2")),
+        (None, automatic("removed", BUCKET), "h2", BackupLocation(host="h2", bucket=BUCKET)),
+        (None, automatic(""), "h2", OFF),
+        (OFF, automatic("h2"), "h2", OFF),
+        (BackupLocation(host="h1"), automatic("h2", BUCKET), "h1 h2", BackupLocation(host="h1")),
         (
             BackupLocation(bucket=BUCKET),
-            nightly("h2"),
+            automatic("h2"),
             "h3",
             BackupLocation(host="h2", bucket=BUCKET),
         ),
@@ -70,7 +70,7 @@ def test_backups_stay_in_their_place_unless_it_is_beside_the_servers(
         "listed": ["h1", "h2", "h3"],
         "beside_servers": ["h1"],
     }
-    assert nightly_backups.choose_location(requested, present, **hosts) == expected
+    assert automatic_backups.choose_location(requested, present, **hosts) == expected
 
 
 def test_servers_that_work_are_replaced_only_by_an_incomplete_recovery() -> None:
@@ -111,7 +111,7 @@ def recover(
     backup = SimpleNamespace(
         hosts=[Host(address=name) for name in ("h1", "h2", "h3")],
         agents={"h1": FormerAgent(slots=8, labels=("zone=a",))},
-        nightly=nightly("h3"),
+        automatic=automatic("h3"),
     )
     return recovered_hosts.RecoveredHosts(
         control.settings, cast("Any", backup), target, (), ["h1"], ""
@@ -192,7 +192,7 @@ def test_the_newest_backup_that_can_be_read_is_used(control: Control, folder: Pa
     old, good, damaged = (folder / f"flowctl-2030010{day}T031500Z.backup" for day in (1, 2, 3))
     shutil.copy(ROOT / "tests/released/0.6.0/backup", old)
     control.store.hosts.put([Host(address="me@h2", roles=("scheduler",))])
-    control.store.backups.put(nightly("h3"))
+    control.store.backups.put(automatic("h3"))
     with good.open("wb") as stream:
         backups.write_packed(control, stream, backups.ignore_progress)
     damaged.write_bytes(good.read_bytes()[:-1])
@@ -204,9 +204,9 @@ def test_the_newest_backup_that_can_be_read_is_used(control: Control, folder: Pa
     assert header.at is not None
     assert header.began_at < header.at
     assert backup.hosts == control.store.hosts.hosts()
-    assert nightly_backups.location_in(backup.nightly) == BackupLocation(host="h3")
+    assert automatic_backups.location_in(backup.automatic) == BackupLocation(host="h3")
     released = find(f"h3:{old}")
-    assert (released.nightly, released.agents["released"].slots) == (None, 32)
+    assert (released.automatic, released.agents["released"].slots) == (None, 32)
     with pytest.raises(Refused, match="No such file"):
         find(f"h3:{old}x")
     with pytest.raises(InvalidInput, match="no such file"):

@@ -2,7 +2,7 @@
 
 from flowctl.features.monitoring.services import hosts
 from flowctl.features.monitoring.text.hosts import host_table
-from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
+from flowctl.model.cluster.backups import AUTOMATIC, BackupRecord
 from flowctl.model.cluster.hosts import Host
 from flowctl.model.cluster.servers import POSTGRES, PRIMARY, RABBITMQ, SILENT, STANDBY, Member
 from flowctl.services.control import Control
@@ -14,7 +14,7 @@ def test_servers_schedulers_and_backups_are_shown_at_their_hosts(control: Contro
     for name in ("h1", "h2"):
         beat(control.store, name)
     control.store.hosts.put([Host(address="me@10.0.0.2", agent="h2")])
-    control.store.backups.put(BackupRecord(kind=NIGHTLY, host="10.0.0.2", since=now, good_at=now))
+    control.store.backups.put(BackupRecord(kind=AUTOMATIC, host="10.0.0.2", since=now, good_at=now))
     control.store.scheduling.acquire("h1#a", 1e6)
     members = [
         Member(service=POSTGRES, host="h1.example.org", role=PRIMARY),

@@ -1,1 +1,1 @@
-"""The nightly backups of installed hosts, and the recovery of a cluster from one."""
+"""The automatic backups of installed hosts, and the recovery of a cluster from one."""

@@ -1,4 +1,4 @@
-"""Sets up the nightly backups of a cluster, after its hosts are installed.
+"""Sets up the automatic backups of a cluster, after its hosts are installed.
 
 The database records their place. The host that makes them has their settings, with the public part
 of the recovery key (`cluster_key.py`).
@@ -17,17 +17,17 @@ from flowctl.base.config import encryption
 from flowctl.base.config.addresses import nodes_of
 from flowctl.base.config.settings import Settings
 from flowctl.errors import FlowError, Refused, Unavailable
-from flowctl.features.backup.services.nightly import BackupJob
-from flowctl.features.hosts.rules.nightly_backups import OFF, BackupLocation
+from flowctl.features.backup.services.automatic import BackupJob
+from flowctl.features.hosts.rules.automatic_backups import OFF, BackupLocation
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.installation import HERE, Installation
 from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts
 from flowctl.features.hosts.services.ssh import LONG, Shell
-from flowctl.model.cluster.backups import NIGHTLY, BackupRecord, nightly_of
+from flowctl.model.cluster.backups import AUTOMATIC, BackupRecord, automatic_of
 from flowctl.services.control import Control
 lazy from flowctl.features.backup.services import credentials
+lazy from flowctl.features.hosts.rules import automatic_backups
 lazy from flowctl.features.hosts.rules import host_install as plans
-lazy from flowctl.features.hosts.rules import nightly_backups
 lazy from flowctl.features.hosts.services import addresses, host_access, host_install
 lazy from flowctl.features.hosts.services.backups import backup_timer, cluster_key
 lazy from flowctl.features.hosts.services.servers import server_context
@@ -75,10 +75,10 @@ class BackupSetup:
             Refused: the request cannot be fulfilled.
         """
         place = self._choose(present, listed)
-        before = nightly_backups.location_in(present)
+        before = automatic_backups.location_in(present)
         if place is None or place == before:
             return []
-        changes = list(nightly_backups.describe(place, before))
+        changes = list(automatic_backups.describe(place, before))
         if place.host and self._servers is None:
             changes.append((HERE, f"keep a copy of {self._settings.secret_keys} elsewhere"))
         elif place.host and not (present and present.key_id):
@@ -115,7 +115,7 @@ class BackupSetup:
 
         `former` is the record in a recovered backup. A failure becomes the outcome of its host.
         """
-        present = nightly_of(control.store.backups.records()) or former
+        present = automatic_of(control.store.backups.records()) or former
         hosts = {host.name: host for host in addresses.known_addresses(control) if not host.failure}
         place = self._choose(present, list(self._installation.surveyed if former else hosts))
         if place is None or (place.host and place.host not in hosts):
@@ -131,7 +131,7 @@ class BackupSetup:
                 error.message = f"backups: {error.message}"
                 self._installation.fail(hosts[place.host], error)
 
-        now = nightly_of(control.store.backups.records())
+        now = automatic_of(control.store.backups.records())
         if present and now and present.host != now.host and present.host in hosts:
             self._remove_timer(hosts[present.host])
 
@@ -143,7 +143,7 @@ class BackupSetup:
             if not surveyed.has_services:
                 yield name, "warning: its tasks can read backups that you keep there, and make some"
         # A host keeps the credentials of its bucket only while the place stays.
-        is_new = place != nightly_backups.location_in(present)
+        is_new = place != automatic_backups.location_in(present)
         if place and place.bucket and is_new and not self._bucket_credentials:
             yield place.host, "warning: its role writes the bucket, so tasks can read the backups"
             variables = " and ".join(bucket_clients.VARIABLES)
@@ -162,7 +162,7 @@ class BackupSetup:
         if self._requested and self._requested.host not in ("", *candidates):
             raise Refused(f"--backups {self._requested.host}: the host must run systemd services")
 
-        return nightly_backups.choose_location(
+        return automatic_backups.choose_location(
             self._requested,
             present,
             candidates=[name for name in candidates if name not in failed],
@@ -204,7 +204,7 @@ class BackupSetup:
             is_enabled = output.strip().splitlines()[-2] == "enabled"
 
             job = self._job(before, place, present.key_id if present else "")
-            recorded = nightly_of(control.store.backups.records())
+            recorded = automatic_of(control.store.backups.records())
             record = self._record(recorded or _first_record(control), place, job)
             is_current = is_enabled and job == before and record == recorded
             if is_current and record.good_at and not record.failure:
@@ -220,7 +220,7 @@ class BackupSetup:
             try:
                 _make_backup(control, shell)
             except FlowError as error:
-                if present and has_earlier and nightly_backups.location_in(present) != place:
+                if present and has_earlier and automatic_backups.location_in(present) != place:
                     control.store.backups.put(present)
                     if present.host == place.host:
                         install_timer(msgspec.json.encode(before))
@@ -272,7 +272,7 @@ class BackupSetup:
         return f"keep a copy of {self._key_file} away from the hosts"
 
     def _record(self, before: BackupRecord, place: BackupLocation, job: BackupJob) -> BackupRecord:
-        is_moved = nightly_backups.location_in(before) != place
+        is_moved = automatic_backups.location_in(before) != place
         return replace(
             before,
             host=place.host,
@@ -294,24 +294,24 @@ class BackupSetup:
             report(f"try: systemctl disable --now {backup_timer.TIMER}")
 
 
-def read_nightly(control: Control) -> BackupRecord | None:
-    """Return the record of the nightly backups, also before a migration; None if there is none."""
+def read_automatic(control: Control) -> BackupRecord | None:
+    """Return the record of the automatic backups, if there is one; also before a migration."""
     present, _ = control.store.schema()
-    return nightly_of(control.store.backups.records()) if present >= _BACKUPS_SCHEMA else None
+    return automatic_of(control.store.backups.records()) if present >= _BACKUPS_SCHEMA else None
 
 
 def missing_warnings(settings: Settings) -> list[tuple[str, str]]:
-    """Return the warning for a cluster that a command leaves without nightly backups."""
+    """Return the warning for a cluster that a command leaves without automatic backups."""
     servers = server_context.installed_host(settings)
     option = f" --servers {servers}" if servers else ""
     return [
-        (HERE, "warning: the cluster has no nightly backups"),
+        (HERE, "warning: the cluster has no automatic backups"),
         (HERE, f"try: flowctl host install @all{option}"),
     ]
 
 
 def _first_record(control: Control) -> BackupRecord:
-    return BackupRecord(kind=NIGHTLY, since=control.clock.now())
+    return BackupRecord(kind=AUTOMATIC, since=control.clock.now())
 
 
 def _make_backup(control: Control, shell: Shell) -> None:
@@ -320,6 +320,6 @@ def _make_backup(control: Control, shell: Shell) -> None:
     with suppress(Refused):  # the record has the cause
         shell.run(["sh", "-c", quiet], timeout=4 * LONG)
         return
-    record = nightly_of(control.store.backups.records())
+    record = automatic_of(control.store.backups.records())
     cause = record.failure if record and record.failure else "the service failed"
     raise Unavailable(cause, remedy=f"journalctl -u {backup_timer.SERVICE} on the host")

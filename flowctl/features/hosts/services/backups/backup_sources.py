@@ -12,11 +12,11 @@ from flowctl.base import decoding
 from flowctl.errors import FlowError, InvalidInput, NotFound
 from flowctl.features.backup.services.backup_buckets import BackupBucket
 from flowctl.features.backup.services.backups import Contents
-from flowctl.features.hosts.rules.nightly_backups import FOLDER
+from flowctl.features.hosts.rules.automatic_backups import FOLDER
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_install import HostOutcome
 from flowctl.features.hosts.services.ssh import reach
-from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
+from flowctl.model.cluster.backups import AUTOMATIC, BackupRecord
 from flowctl.model.cluster.hosts import Host
 lazy from flowctl.features.backup.rules import file_names
 lazy from flowctl.features.backup.services import backups
@@ -67,10 +67,10 @@ class LocalBackup:
         return agents
 
     @property
-    def nightly(self) -> BackupRecord | None:
-        """How the cluster made its nightly backups."""
+    def automatic(self) -> BackupRecord | None:
+        """How the cluster made its automatic backups."""
         names = ("kind", "host", "bucket", "servers", "key_id")
-        rows = [row for row in self.contents.kept["backup"] if row["kind"] == NIGHTLY]
+        rows = [row for row in self.contents.kept["backup"] if row["kind"] == AUTOMATIC]
         if not rows:
             return None
         values = {name: rows[0][name] for name in names}

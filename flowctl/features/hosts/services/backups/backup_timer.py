@@ -1,4 +1,4 @@
-"""The timer of the nightly backups on one host; these functions run there, as root.
+"""The timer of the automatic backups on one host; these functions run there, as root.
 
 The backups have a user of their own. So tasks can read neither the files nor the owner's URLs.
 """
@@ -15,20 +15,20 @@ from flowctl.base.config.credentials import SECRET_KEYS, SERVERS, STORE
 from flowctl.base.config.installed_cluster import CURRENT
 from flowctl.base.system.files import write_atomically
 from flowctl.errors import Misconfigured
-from flowctl.features.backup.services.nightly import BackupJob
-from flowctl.features.hosts.rules import nightly_backups
-from flowctl.features.hosts.rules.nightly_backups import FOLDER, TIME
+from flowctl.features.backup.services.automatic import BackupJob
+from flowctl.features.hosts.rules import automatic_backups
+from flowctl.features.hosts.rules.automatic_backups import FOLDER, TIME
 from flowctl.features.hosts.services import systemd_units
 
 USER = "flowctl-backup"
 SERVICE = "flowctl-backup.service"
-TIMER = nightly_backups.TIMER
+TIMER = automatic_backups.TIMER
 JOB = STORE / "flowctl-backup.job"
 UNITS = (f"{systemd_units.TARGET}/{SERVICE}", f"{systemd_units.TARGET}/{TIMER}")
 
 _TIMER_TEXT = f"""\
 [Unit]
-Description=flowctl backup: every night
+Description=flowctl backup: twice an hour
 
 [Timer]
 OnCalendar={TIME}

@@ -137,8 +137,8 @@ class RecoveredHosts:
         return is_needed and name in self._new_servers_hosts()
 
     def _lost_with_servers(self) -> Collection[str]:
-        nightly = self._backup.nightly
-        names = {*self.former_names, *(nightly.servers.split(",") if nightly else ())}
+        automatic = self._backup.automatic
+        names = {*self.former_names, *(automatic.servers.split(",") if automatic else ())}
         return [
             name
             for name, host in self._in_backup.items()

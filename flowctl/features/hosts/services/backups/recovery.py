@@ -242,7 +242,7 @@ class Recovery:
     @property
     def _former_backups(self) -> BackupRecord | None:
         """How the lost cluster made backups; a recovery key that is lost must not be used again."""
-        record = self._backup.nightly
+        record = self._backup.automatic
         return replace(record, key_id="") if record and not self._keys else record
 
     def _describe_servers(self, host: ServersHost) -> Iterator[str]:
@@ -272,7 +272,7 @@ class Recovery:
 
     def _check_former_servers(self) -> None:
         """Refuse to make a second cluster, which would run the same calls and schedules."""
-        record = self._backup.nightly
+        record = self._backup.automatic
         command = recovery.stop_servers(is_member=bool(record and "," in record.servers))
         for name in self._hosts.former_names:
             if self._servers.has_other_database(name):

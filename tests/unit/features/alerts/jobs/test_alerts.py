@@ -11,7 +11,7 @@ from flowctl.features.monitoring.jobs.alerts import AlertMonitor, seconds_overdu
 from flowctl.features.monitoring.jobs.event_adaptors import Adaptors
 from flowctl.features.monitoring.services import certificates
 from flowctl.features.monitoring.services.certificates import Certificate
-from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
+from flowctl.model.cluster.backups import AUTOMATIC, BackupRecord
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.reports import AgentBeat
 from flowctl.model.networks.flow import SocketSpec
@@ -180,19 +180,19 @@ def test_a_small_disk_is_reported_before_the_broker_stops(
     assert "of free disk space" in alert.sentence
 
 
-def test_a_missed_nightly_backup_is_an_alert_with_its_cause(
+def test_a_missed_automatic_backup_is_an_alert_with_its_cause(
     control: Control, clock, alarms: AlertMonitor
 ) -> None:
     records = control.store.backups
-    records.put(BackupRecord(kind=NIGHTLY, host="h3", since=clock.now(), good_at=clock.now()))
+    records.put(BackupRecord(kind=AUTOMATIC, host="h3", since=clock.now(), good_at=clock.now()))
     records.note_failure("no space")
-    clock.pass_(25 * 3600)
+    clock.pass_(3600)
     assert alarms.run(clock.now()) == 0
     clock.pass_(2 * 3600)
     alarms.run(clock.now())
     (alert,) = alerts.list_alerts(control)
     assert alert.name == "backup-old:nightly"
-    assert alert.sentence.endswith("1d3h old, on h3; the nightly backup on h3 failed: no space")
+    assert alert.sentence.endswith("3h old, on h3; the automatic backup on h3 failed: no space")
     records.note_success(clock.now(), "file")
     for _ in range(2):
         alarms.run(clock.now())

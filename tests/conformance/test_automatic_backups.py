@@ -1,4 +1,4 @@
-"""Nightly backups on real servers: the passwords of accounts, and buckets."""
+"""Automatic backups on real servers: the passwords of accounts, and buckets."""
 
 import random
 from contextlib import closing
@@ -10,13 +10,13 @@ import pytest
 from flowctl.base.config.settings import load
 from flowctl.errors import Unavailable
 from flowctl.features.backup.rules import file_names
-from flowctl.features.backup.services import backups, credentials, logins, nightly
+from flowctl.features.backup.services import automatic, backups, credentials, logins
+from flowctl.features.backup.services.automatic import BackupJob
 from flowctl.features.backup.services.backup_buckets import BackupBucket
-from flowctl.features.backup.services.nightly import BackupJob
 from flowctl.features.hosts.services import host_logins
 from flowctl.features.hosts.services.backups import backup_sources
 from flowctl.model.cluster.access import Role
-from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
+from flowctl.model.cluster.backups import AUTOMATIC, BackupRecord
 from flowctl.services.access import accounts
 from flowctl.services.control import open_control
 from flowctl.services.maintenance import missing_credentials
@@ -40,7 +40,7 @@ def test_accounts_keep_their_passwords_on_new_servers(
     monkeypatch.setenv("FLOWCTL_MANAGEMENT", management_url)
     key_file = tmp_path / "recovery.keys"
     job = BackupJob(public_key=credentials.create_key(key_file))
-    with closing(Team(shared_postgres)) as team, rabbit_server.administrator("nightly") as broker:
+    with closing(Team(shared_postgres)) as team, rabbit_server.administrator("automatic") as broker:
         team.superuser(f"GRANT SELECT (rolname, rolpassword) ON pg_authid TO {OWNER}")
         urls = {"FLOWCTL_STATE": team.url(OWNER), "FLOWCTL_BROKER": broker}
         with open_control(load({"FLOWCTL_HOME": str(tmp_path), **urls})) as opened:
@@ -49,7 +49,7 @@ def test_accounts_keep_their_passwords_on_new_servers(
                 control, accounts.new(control, "nina", Role.OPERATOR), management_url
             )
             verifiers = control.store.dumps.verifiers()
-            file = nightly.make(control, job, tmp_path)
+            file = automatic.make(control, job, tmp_path)
             accounts.delete(control, "nina", management_url)
             control.store.drop()
             with pytest.raises(Unavailable):
@@ -97,7 +97,9 @@ def test_a_bucket_gets_backups_and_loses_expired_ones(
     with closing(minio.MinioServer()) as server, open_control(settings) as control:
         server.start()
         stores.migrate(control.store)
-        control.store.backups.put(BackupRecord(kind=NIGHTLY, host="h3", since=control.clock.now()))
+        control.store.backups.put(
+            BackupRecord(kind=AUTOMATIC, host="h3", since=control.clock.now())
+        )
         recent, expired = (
             file_names.name_at(control.clock.now() - timedelta(days)) for days in (1, 15)
         )
@@ -106,7 +108,7 @@ def test_a_bucket_gets_backups_and_loses_expired_ones(
                 client.put_object(Bucket=minio.BUCKET, Key=f"flows/{name}", Body=b"")
         (tmp_path / recent).touch()
         job = BackupJob(bucket=server.url, bucket_credentials=":".join(minio.CREDENTIALS.values()))
-        file = nightly.make(control, job, tmp_path)
+        file = automatic.make(control, job, tmp_path)
         assert server.keys() == [f"flows/{name}" for name in (recent, file.name, "other")]
         assert list(tmp_path.glob("*.backup")) == [file]
         for name, value in minio.CREDENTIALS.items():

@@ -1,4 +1,4 @@
-"""A nightly backup is checked, recorded and expired, and `status` and `doctor` know its age."""
+"""An automatic backup is checked, recorded and expired, and `status` and `doctor` know its age."""
 
 import shutil
 import socket
@@ -13,11 +13,11 @@ import pytest
 from flowctl.broker.rabbit.management.management import RabbitAccounts
 from flowctl.errors import InvalidInput, Refused, Unavailable
 from flowctl.features.backup.rules import file_names
-from flowctl.features.backup.services import backups, credentials, logins, nightly
-from flowctl.features.backup.services.nightly import BackupJob
+from flowctl.features.backup.services import automatic, backups, credentials, logins
+from flowctl.features.backup.services.automatic import BackupJob
 from flowctl.features.monitoring.rules import backup_findings
 from flowctl.features.monitoring.services import doctor, status
-from flowctl.model.cluster.backups import MANUAL, NIGHTLY, BackupRecord
+from flowctl.model.cluster.backups import AUTOMATIC, MANUAL, BackupRecord
 from flowctl.model.cluster.hosts import Host
 from flowctl.services.control import Control
 
@@ -27,7 +27,7 @@ HOSTS = [Host(address="h1"), Host(address="me@h3")]
 
 def record(hours: float | None, **fields: Any) -> BackupRecord:
     good_at = None if hours is None else NOW - timedelta(hours=hours)
-    values = {"kind": NIGHTLY, "host": "h3", "servers": "h1", "good_at": good_at} | fields
+    values = {"kind": AUTOMATIC, "host": "h3", "servers": "h1", "good_at": good_at} | fields
     return BackupRecord(since=NOW - timedelta(days=3), **values)
 
 
@@ -47,7 +47,7 @@ def test_a_backup_is_recorded_and_replaces_only_expired_ones(
     )
     for name in (recent, expired, "notes.txt", "interrupted.partial"):
         (folder / name).touch()
-    file = nightly.make(control, BackupJob(), folder)
+    file = automatic.make(control, BackupJob(), folder)
     assert {path.name for path in folder.iterdir()} == {file.name, recent, "notes.txt"}
     assert file.stat().st_mode & 0o777 == 0o600
     last = status.read(control).backup
@@ -70,9 +70,9 @@ def test_a_backup_that_cannot_be_read_is_a_failure_and_the_last_good_one_stays(
     ancient = folder / file_names.name_at(control.clock.now() - timedelta(days=100))
     ancient.touch()
     with pytest.raises(InvalidInput, match="damaged or incomplete"):
-        nightly.make(control, BackupJob(), folder)
+        automatic.make(control, BackupJob(), folder)
     assert list(folder.glob("*.backup")) == [ancient]
-    assert any("the nightly backup on h3 failed" in note for note in status.read(control).notes)
+    assert any("the automatic backup on h3 failed" in note for note in status.read(control).notes)
 
 
 def test_a_backup_without_logins_is_kept_but_replaces_no_complete_one(
@@ -90,7 +90,7 @@ def test_a_backup_without_logins_is_kept_but_replaces_no_complete_one(
         monkeypatch.setattr(logins, "_broker_users", lambda _control: users)
         for _ in range(2):  # the second finds that the complete one is not the newest
             with pytest.raises(Unavailable, match="not the passwords of accounts"):
-                nightly.make(control, job, folder)
+                automatic.make(control, job, folder)
     assert complete.exists()
     summary = status.read(control)
     assert summary.backup is None
@@ -107,7 +107,7 @@ def test_a_backup_does_not_fill_the_disk(
 ) -> None:
     monkeypatch.setattr(shutil, "disk_usage", lambda _folder: SimpleNamespace(free=2**29))
     with pytest.raises(Unavailable, match="free, and a backup needs"):
-        nightly.make(control, BackupJob(), folder)
+        automatic.make(control, BackupJob(), folder)
 
 
 def test_a_production_context_needs_a_backup(control: Control) -> None:
@@ -155,3 +155,17 @@ def test_only_the_recovery_key_decrypts_credentials(tmp_path: Path) -> None:
     own.write_bytes(own.read_text().replace("\n", "\r\n").encode("utf-8-sig"))
     private_key = credentials.find_private_key(encrypted, own)
     assert credentials.decrypt(encrypted, private_key, list[str]) == ["password"]
+
+
+def test_recent_backups_stay_and_the_last_complete_one_of_each_day() -> None:
+    def name(half_hours: int, *, lacks_logins: bool = False) -> str:
+        moment = NOW - timedelta(minutes=30 * half_hours + 15)
+        return file_names.name_at(moment, lacks_logins=lacks_logins)
+
+    last_of_yesterday = 24
+    names = {name(number, lacks_logins=number == last_of_yesterday) for number in range(1000)}
+
+    kept = names - set(file_names.expired(names, NOW))
+
+    earlier_days = range(last_of_yesterday + 48, 14 * 48, 48)
+    assert kept == set(map(name, [0, 1, 2, 3, last_of_yesterday + 1, *earlier_days]))

@@ -1,4 +1,4 @@
-"""Chooses the host that makes the nightly backups, and where they are kept."""
+"""Chooses the host that makes the automatic backups, and where they are kept."""
 
 from collections.abc import Collection, Iterator, Sequence
 
@@ -7,10 +7,13 @@ from msgspec import Struct
 from flowctl.model.cluster.backups import KEPT, BackupRecord
 
 FOLDER = "/var/backups/flowctl"
-TIME = "04:15"
-"""In the time zone of the host. systemd would skip a night in which summer time omits it."""
-FORMER_TIME = "03:15"
-"""That of 0.7.0."""
+TIME = "*:15,45 UTC"
+"""Twice an hour, so that a recovery loses less than an hour even while a backup is unfinished.
+
+In a local time zone, systemd would skip the hour that the end of summer time repeats.
+"""
+FORMER_TIME = "04:15"
+"""That of the timers which 0.9.0 has written."""
 TIMER = "flowctl-backup.timer"
 NONE = "none"
 """The value of an option that turns something off."""
@@ -61,7 +64,7 @@ def location_in(record: BackupRecord | None) -> BackupLocation | None:
 def describe_time(present: str) -> Iterator[str]:
     """Yield the change of a host whose timer has the `present` time, if this release moves it."""
     if present == FORMER_TIME:
-        yield f"move the nightly backup from {FORMER_TIME} to {TIME}"
+        yield f"back up twice an hour instead of at {FORMER_TIME}"
 
 
 def describe(place: BackupLocation, before: BackupLocation | None) -> Iterator[tuple[str, str]]:
@@ -70,4 +73,4 @@ def describe(place: BackupLocation, before: BackupLocation | None) -> Iterator[t
         yield before.host, f"make no more backups; those in {FOLDER} stay"
     if place.host and place != before:
         where = place.bucket.partition("?")[0] or FOLDER
-        yield place.host, f"back up every night at {TIME} into {where}, for {KEPT.days} days"
+        yield place.host, f"back up twice an hour into {where}, for {KEPT.days} days"

@@ -1,4 +1,4 @@
-"""One nightly backup: it is written, read again, recorded, and replaces the expired ones."""
+"""One automatic backup: it is written, read again, recorded, and replaces the expired ones."""
 
 import shutil
 from contextlib import suppress
@@ -23,7 +23,7 @@ _RESERVE = 2**30
 
 
 class BackupJob(Struct, frozen=True, kw_only=True):
-    """The settings of the nightly backups, on the host that makes them."""
+    """The settings of the automatic backups, on the host that makes them."""
 
     bucket: str = ""
     bucket_credentials: str = ""
