@@ -155,7 +155,10 @@ def _fetch(
 def _lasting_folder(assignment: Assignment, control: Control) -> str:
     if is_without_code(assignment.processor.spec):
         return ""
-    return lasting_folders.prepare(control, assignment.processor.network)
+
+    user = task_users(control.settings).user_of(assignment.processor.spec)
+    agent = assignment.deployment.agent
+    return lasting_folders.prepare(control, assignment.processor.network, agent, user)
 
 
 def _environment(

@@ -1,4 +1,4 @@
-"""Answers requests for logs of this host, for edited code files and for `flowctl gc`.
+"""Answers requests for logs of this host, for edited code files, for `flowctl gc` and backups.
 
 One thread that runs only while there are requests. It has a separate database connection, so that
 it never delays the agent.
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from agentd.host import watched_files, written_copies
 from agentd.host.cleaning_requests import CleaningResponse, FindFolders, FindImages
+from agentd.host.saving_requests import SavingResponse
 from agentd.provisioning import codefiles
 from flowctl.base import decoding
 from flowctl.base.system.polling import poll
@@ -120,6 +121,8 @@ class LogServer:
                 return CleaningResponse(
                     request, self._find_images, self._find_folders, agent=self._agent, place=place
                 )
+            case RequestKind.SAVE_FOLDERS:
+                return SavingResponse(request, self._agent)
             case _:
                 return LogResponse(request, self._agent, self._logs)
 

@@ -13,22 +13,24 @@ from pathlib import Path
 from flowctl.base.system.files import link_if_allowed
 from flowctl.base.system.users import find_account
 from flowctl.errors import NotFound, SchemaMismatch, StateUnavailable
-from flowctl.portable.tasks.lasting_folder import IN_HOME
+from flowctl.portable.tasks.lasting_folder import IN_DATA, IN_HOME
 from flowctl.services.control import Control
+lazy from flowctl.services.maintenance import saved_folders
 
-FOLDER = "files"
 _NAMES = "by-name"
 
 
-def prepare(control: Control, network: str) -> str:
+def prepare(control: Control, network: str, agent: str = "", user: str = "") -> str:
     """Return the folder of a network, and create it if needed; empty if there is no such network.
+
+    For an `agent`, a missing folder is restored from the last backup, and so is that of `user`.
 
     Raises:
         OSError: it cannot be created.
         StateUnavailable: the database does not answer, and this host has no folder for the network
             yet.
     """
-    top = control.settings.paths.data / FOLDER
+    top = control.settings.paths.data / IN_DATA
     link = top / _NAMES / network
 
     try:
@@ -41,6 +43,12 @@ def prepare(control: Control, network: str) -> str:
         return str(link.resolve())
 
     top.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if agent:
+        with suppress(SchemaMismatch):  # the check of an upgrade runs before the migration
+            saved_folders.restore_missing(control, network, agent)
+            if user in control.settings.allowed_users:
+                saved_folders.restore_missing(control, network, agent, user)
+
     if not folder.exists():
         _create(control, folder, link)
     if not (link.is_symlink() and link.readlink().name == folder.name):
@@ -50,9 +58,9 @@ def prepare(control: Control, network: str) -> str:
 
 def networks_with_files(data: Path, users: Sequence[str]) -> tuple[str, ...]:
     """Return the networks with files in their folder, here or in the home of one of `users`."""
-    tops = [data / FOLDER]
+    tops = [data / IN_DATA]
     tops += [Path(account.home, IN_HOME) for account in map(find_account, users) if account]
-    links = sorted((data / FOLDER / _NAMES).glob("*"))
+    links = sorted((data / IN_DATA / _NAMES).glob("*"))
     folders = {link.name: link.resolve().name for link in links}
     return tuple(
         network

@@ -23,6 +23,7 @@ lazy from flowctl.state.backends.shared_postgres import SharedPostgresDriver
 lazy from flowctl.state.backends.sqlite import SqliteDriver
 lazy from flowctl.state.backup.backup_records import BackupRecords
 lazy from flowctl.state.backup.dumps import Dumps
+lazy from flowctl.state.backup.saved_folders import SavedFolders
 lazy from flowctl.state.calls.approvals import Approvals
 lazy from flowctl.state.calls.call_owners import CallOwners
 lazy from flowctl.state.calls.call_rates import CallRates
@@ -257,6 +258,8 @@ class Store:
     """The hosts of `flowctl host`, with their SSH addresses."""
     backups = _repository(lambda: BackupRecords)
     """The last good backups."""
+    saved_folders = _repository(lambda: SavedFolders)
+    """Copies of the folders in which tasks keep their files."""
     schedulers = _repository(lambda: Schedulers)
     """The leading scheduler and the standbys."""
     worker_reports = _repository(lambda: WorkerReports)

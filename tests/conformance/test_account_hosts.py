@@ -14,6 +14,7 @@ from flowctl.model.cluster.requests import Request, RequestKind
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Task
 from flowctl.model.states import CallStatus
+from flowctl.state.backup.saved_folders import FolderKey
 from flowctl.state.store import Store
 from tests.servers.postgres import PostgresServer
 from tests.support import canvases, stores
@@ -158,6 +159,20 @@ def test_an_operator_continues_a_composition_that_a_task_returned(team: Team) ->
     assert traffic.calls.find(["relay"])[0].status is CallStatus.SUPERSEDED
     assert traffic.calls.get(step.message.parent).status is CallStatus.WAITING
     assert traffic.calls.get("task").status is CallStatus.WAITING
+
+
+def test_only_agents_read_saved_folders_and_each_writes_only_its_own(team: Team) -> None:
+    of_h1, of_h2 = FolderKey("shop", "h1"), FolderKey("shop", "h2")
+    team.add("hosts_developer", Role.DEVELOPER)
+    with team.store("hosts_h1") as h1, team.store("hosts_h2") as h2:
+        h1.saved_folders.add(of_h1, "stamp", 0, b"ledger", is_last=True)
+        assert team.refusals("hosts_developer", ["SELECT content FROM saved_folder"])
+        assert team.refusals("hosts_h2", ["DELETE FROM saved_folder"])
+
+        h2.saved_folders.take_over(of_h2, except_from=[])
+
+        assert h2.saved_folders.piece(of_h2, "stamp", 0) == b"ledger"
+        assert team.refusals("hosts_h2", ["UPDATE saved_folder SET agent = 'h1'"])
 
 
 def test_a_host_can_get_a_new_account(team: Team) -> None:

@@ -52,10 +52,12 @@ IN_PARTS = (
     "agentd/worker/executors/",
     "flowctl/base/daemons/",
     "flowctl/base/failpoints.py",
+    "flowctl/base/system/folder_archive.py",
     "flowctl/cli/ssh/host.py",
     "flowctl/features/hosts/services/host_logins.py",
     "flowctl/features/hosts/services/host_trial.py",
     "flowctl/services/daemons/local_daemons.py",
+    "flowctl/services/maintenance/saved_folders.py",
 )
 """Laptops may import these, but only hosts call their functions that need Linux."""
 _SYSTEM_MODULES = "os|signal|select|selectors|socket|time|fcntl|resource|pwd|grp|termios|msvcrt"

@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 from random import Random
 from typing import Protocol
+from unittest.mock import patch
 
 from flowctl.errors import RecipeError, Refused
-from flowctl.features.backup.services import backups
+from flowctl.features.backup.services import backups, task_files
 from flowctl.model.addresses import DEAD
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
@@ -147,7 +148,10 @@ class Operations:
     def backup(self) -> None:
         """Replace everything by its backup."""
         file = io.BytesIO()
-        backups.write(self._user(), file.write, _ignore)
+        with patch.object(
+            task_files, "BEGIN", 0
+        ):  # the simulated agent has no files, and is silent
+            backups.write(self._user(), file.write, _ignore)
         file.seek(0)
         backups.restore(self._user(), file, "backup", replace=True, report=_ignore)
         self._stage.restart_workers()

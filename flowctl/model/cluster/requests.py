@@ -17,6 +17,8 @@ class RequestKind(StrEnum):
     """Every agent responds once to an `ImageQuery`."""
     UNUSED_CACHES = "unused_caches"
     """Every agent responds once to a `CacheQuery`."""
+    SAVE_FOLDERS = "save_folders"
+    """Every agent copies the files of tasks for a backup, and responds twice; the body is empty."""
     RECEIVED_MESSAGES = "held_messages"
     """Every worker stores its messages for a backup, and responds once; the body is empty."""
     QUEUE = "queue"
@@ -30,6 +32,7 @@ FOR_AGENTS = (
     RequestKind.EDITED_CODE,
     RequestKind.UNUSED_IMAGES,
     RequestKind.UNUSED_CACHES,
+    RequestKind.SAVE_FOLDERS,
 )
 
 

@@ -1581,6 +1581,23 @@ VALUE_STORE = Declaration(
     backup=Backup.RESTORED,
 )
 
+SAVED_FOLDER = Declaration(
+    table=value_tables.SavedFolderRow,
+    network=_BY_FOREIGN_KEY,
+    # An agent reads and takes over the copy of another one, whose host it replaces.
+    rights=Rights(
+        reads="agent",
+        writes={"agent": "INSERT, UPDATE (agent), DELETE"},
+        limits={"INSERT": OF_HOST, "DELETE": OF_HOST},
+        updated=OF_HOST,
+    ),
+    renaming=Renaming.CASCADES,
+    deletion=Deletion.CASCADES,
+    retention=_HAS_NO_AGE,
+    backup=Backup.RESTORED,
+    page=4,
+)
+
 # Retention times and alerts
 
 RETENTION = Declaration(

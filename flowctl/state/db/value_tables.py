@@ -1,4 +1,4 @@
-"""Tables of large values; `records/stored_values.py` explains the life of one."""
+"""Tables of large values, whose life `records/stored_values.py` explains, and of saved folders."""
 
 from peewee import BigIntegerField, BooleanField, CompositeKey, TextField
 
@@ -37,6 +37,21 @@ class ValueStoreRow(Table):
     url = TextField(primary_key=True)
     credentials = JsonColumn(Secret, null=True)
     set_at = TimeColumn()
+
+
+class SavedFolderRow(Table):
+    """The pieces of the archives of the folders in which tasks keep their files."""
+
+    network = TextField()
+    agent = TextField()
+    os_user = TextField()
+    stamp = TextField()
+    position = BigIntegerField()
+    is_last = BooleanField()
+    content = BytesColumn()
+
+    class Meta:
+        primary_key = CompositeKey("network", "agent", "os_user", "stamp", "position")
 
 
 def contains(driver: Driver, column: str, text: str = MARK.decode()) -> str:

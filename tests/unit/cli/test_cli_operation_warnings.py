@@ -90,9 +90,12 @@ def test_a_backup_names_what_it_lacks_and_its_recovery_what_runs_again(
     flowctl: Command, control: Control, tmp_path: Path
 ) -> None:
     stores.beat(control.store, "one", resources=Resources(networks_with_files=("shop", "gone")))
+    control.store.fleet.mark_agents(["one"], AgentStatus.LOST, term=None)
     calls.send(control, sockets.find(control, "store.save"), [calls.json_payload("1")])
     file = str(tmp_path / "shop.backup")
-    assert "lacks the files in FLOWCTL_FILES of shop on one;" in flowctl.ok("backup", file).err
+    result = flowctl("backup", file)
+    assert result.code
+    assert "FLOWCTL_FILES: on one: its agent does not answer for shop" in result.err
     assert "daemons here will run 1 message," in Command(tmp_path / "copy").ok("recover", file).err
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Annotated, BinaryIO
 
 import typer
+from msgspec.structs import astuple
 
 from flowctl.base.clock import SystemClock
 from flowctl.base.config.settings import redact
@@ -22,7 +23,7 @@ from flowctl.errors import InvalidInput
 from flowctl.features.backup.text import backups as view
 from flowctl.services.control import open_control
 lazy from flowctl.base.text import texts
-lazy from flowctl.features.backup.services import backups
+lazy from flowctl.features.backup.services import backups, task_files
 lazy from flowctl.services.maintenance import missing_credentials
 
 app = command_app()
@@ -37,7 +38,7 @@ def backup(
     ctx: typer.Context,
     file: Annotated[str, typer.Argument(metavar="FILE", help="File to write; - for stdout.")],
 ) -> None:
-    """Back up the database and the messages in queues, while everything runs.
+    """Back up the database, the messages in queues and FLOWCTL_FILES, while everything runs.
 
     `flowctl recover FILE` restores them, also on other kinds of servers. The file is compressed and
     readable by its owner only. It contains encrypted secrets, but not the keys that decrypt them.
@@ -51,12 +52,10 @@ def backup(
     with _progress(session) as report, session.control() as control:
         began = control.clock.now()
         with _output(file) as stream:
-            rows = backups.write_packed(control, stream, report)
+            rows, missing_files = astuple(backups.write_packed(control, stream, report))
         backups.note_manual(control, began, "" if file == "-" else str(Path(file).absolute()))
-        left_files = backups.describe_left_files(control)
 
-    if left_files:
-        print_message(session.flags, f"warning: {left_files}")
+    task_files.refuse_incomplete(missing_files)
 
     counts = {
         "networks": rows["network"],

@@ -15,7 +15,7 @@ from flowctl.features.backup.services.backup_buckets import BackupBucket
 from flowctl.features.backup.services.logins import Login
 from flowctl.services.control import Control
 lazy from flowctl.features.backup.rules import file_names
-lazy from flowctl.features.backup.services import backups, credentials, logins
+lazy from flowctl.features.backup.services import backups, credentials, logins, task_files
 lazy from flowctl.services.access import secret_keys
 
 _RESERVE = 2**30
@@ -66,7 +66,7 @@ def _make(control: Control, job: BackupJob, folder: Path) -> Path:
     readable, cause = _read_logins(control) if job.public_key else ((), "")
     file = folder / file_names.name_at(now, lacks_logins=bool(cause))
     encrypted = _encrypt(control, job, readable, lacks_logins=bool(cause)) if job.public_key else ""
-    _write_checked(control, file, encrypted)
+    missing_files = _write_checked(control, file, encrypted)
 
     bucket = BackupBucket(job.bucket, job.bucket_credentials) if job.bucket else None
     if bucket:
@@ -79,6 +79,7 @@ def _make(control: Control, job: BackupJob, folder: Path) -> Path:
 
     if cause:
         raise Unavailable(f"it saved all data, but not the passwords of accounts: {cause}")
+    task_files.refuse_incomplete(missing_files)
     return file
 
 
@@ -108,14 +109,15 @@ def _backups_in(folder: Path) -> list[Path]:
     return [folder / name for name in names]
 
 
-def _write_checked(control: Control, file: Path, encrypted: str) -> None:
-    """Write a backup that gets its name only after it was read to its end."""
+def _write_checked(control: Control, file: Path, encrypted: str) -> list[str]:
+    """Write a backup that gets its name after it was read to its end; return its missing files."""
     with open_atomically(file) as stream:
-        backups.write_packed(control, stream, backups.ignore_progress, credentials=encrypted)
+        made = backups.write_packed(control, stream, backups.ignore_progress, credentials=encrypted)
         stream.flush()
         (unchecked,) = file.parent.glob(f"{file.name}.*.partial")
         with unchecked.open("rb") as written:
             backups.contents(written, str(file))
+    return made.missing_files
 
 
 def _read_logins(control: Control) -> tuple[tuple[Login, ...], str]:

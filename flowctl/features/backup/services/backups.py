@@ -28,7 +28,7 @@ from typing import Any, BinaryIO
 from msgspec import Struct, structs
 
 from flowctl import __version__
-from flowctl.base.text.formatting import first_of, plural, size
+from flowctl.base.text.formatting import plural, size
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import InvalidInput, Refused, Unavailable
 from flowctl.features.backup.services.received_messages import WorkerSurvey
@@ -45,7 +45,7 @@ from flowctl.state.backup.dumps import Loaded
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.requests.sent_messages import LEASE
 lazy from flowctl.base.text import texts
-lazy from flowctl.services.cluster import fleet
+lazy from flowctl.features.backup.services import task_files
 lazy from flowctl.services.queues import backlog, queues
 lazy from flowctl.services.values import collection
 lazy from flowctl.state.db import catalogue
@@ -75,6 +75,15 @@ class Contents(Struct, frozen=True, kw_only=True):
     """The rows of the tables that the reader has requested, as they are stored."""
 
 
+class Written(Struct, frozen=True):
+    """What a backup has written."""
+
+    rows: dict[str, int]
+    """The number of rows by table."""
+    missing_files: list[str]
+    """Why files of tasks are missing."""
+
+
 def message_count(rows: Mapping[str, int]) -> int:
     """Return the number of messages in a backup with these numbers of rows by table."""
     return sum(rows.get(table, 0) for table in _message_tables())
@@ -95,7 +104,7 @@ def ignore_progress(_sentence: str) -> None:
 
 def write_packed(
     control: Control, stream: BinaryIO, report: Progress, *, credentials: str = ""
-) -> dict[str, int]:
+) -> Written:
     """Write a compressed backup; see `write`."""
     with gzip.GzipFile("", "wb", _LEVEL, stream, mtime=0) as packed:
         return write(control, packed.write, report, credentials=credentials)
@@ -109,8 +118,8 @@ def note_manual(control: Control, at: datetime, file: str) -> None:
 
 def write(
     control: Control, put: Callable[[bytes], object], report: Progress, *, credentials: str = ""
-) -> dict[str, int]:
-    """Write a backup of the database and of all queues; return the number of rows by table.
+) -> Written:
+    """Write a backup of the database, of all queues and of the files of tasks.
 
     Raises:
         Refused: another backup is being made.
@@ -131,28 +140,14 @@ def write(
         closing(MessageSpool(control.clock.now())) as messages,
     ):
         _read_queues(control, messages, report)
+        missing_files = task_files.renew_copies(control, report)
         check()
+
         read_value = partial(chunks_for_dump, control)
-        return control.store.dumps.back_up(
+        rows = control.store.dumps.back_up(
             put_counted, messages, __version__, read_value, credentials
         )
-
-
-def describe_left_files(control: Control) -> str:
-    """Return a warning if tasks keep files in FLOWCTL_FILES, which no backup contains.
-
-    The text is empty if there are none.
-    """
-    present = {network.name for network in control.store.flows.networks()}
-    places = [
-        f"{network} on {agent.name}"
-        for agent in fleet.agents(control)
-        for network in agent.resources.networks_with_files
-        if network in present
-    ]
-    if not places:
-        return ""
-    return f"the backup lacks the files in FLOWCTL_FILES of {first_of(places)}; copy them yourself"
+    return Written(rows, missing_files)
 
 
 @contextmanager

@@ -1,0 +1,153 @@
+"""Copies the folders `FLOWCTL_FILES` of this host into the database, and restores missing ones.
+
+Backups contain these copies. Hosts share nothing but the database, so each agent makes its own.
+"""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from itertools import count
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import IO, cast
+
+from msgspec import Struct
+
+from flowctl.base.system import folder_archive
+from flowctl.base.system.users import Account, find_account
+from flowctl.errors import FlowError, Unavailable
+from flowctl.model.states import ALIVE
+from flowctl.portable.tasks.lasting_folder import IN_DATA, IN_HOME
+from flowctl.services.control import Control
+from flowctl.state.backup.saved_folders import FolderKey
+
+LIMIT = 1 << 30
+"""The most bytes of one folder; more would endanger the disk of the database."""
+_PIECE = 1 << 20
+_ATTEMPTS = 3
+"""A copy fails if a task moves a file at the moment at which it is opened."""
+
+
+class SavingAnswer(Struct, frozen=True, kw_only=True):
+    """An agent's response to a backup: one when it begins, and one when it is done."""
+
+    agent: str
+    is_done: bool = False
+    problems: tuple[str, ...] = ()
+    """What the copies lack."""
+
+
+def save_all(control: Control, agent: str) -> list[str]:
+    """Renew the copies of the folders that have changed on this host; return what they lack."""
+    users = filter(None, map(find_account, control.settings.allowed_users))
+    owners = [None, *users]
+
+    problems = []
+    for network in control.store.flows.networks():
+        for owner in owners:
+            folder = _folder(control, network.id, owner)
+            # The copy of a missing folder stays: the folder is restored when the app starts.
+            if os.path.isdir(folder):  # noqa: PTH112 - also if the agent may not look
+                key = FolderKey(network.name, agent, owner.name if owner else "")
+                problems += _try_to_save(control, key, folder, owner)
+    return problems
+
+
+def restore_missing(control: Control, network: str, agent: str, user: str = "") -> None:
+    """Create a missing folder from the copy of this agent, or from that of one that is gone.
+
+    Raises:
+        Unavailable: the folder cannot be written.
+    """
+    copies = control.store.saved_folders
+    owner = find_account(user) if user else None
+    folder = _folder(control, control.store.flows.network(network).id, owner)
+    if os.path.lexists(folder):
+        return
+
+    key = FolderKey(network, agent, user)
+    if any(other.network == network for other in copies.copied()):
+        running = [other.name for other in control.store.fleet.agents() if other.status in ALIVE]
+        copies.take_over(key, except_from=running)
+
+    if stamp := copies.stamp(key):
+        with (
+            _archiver(owner, ["unpack", str(folder)], []) as (stream, _),
+            suppress(BrokenPipeError),
+        ):
+            for position in count():
+                if not (piece := copies.piece(key, stamp, position)):
+                    break
+                stream.write(piece)
+
+
+def _folder(control: Control, network_id: str, owner: Account | None) -> Path:
+    of_agent = control.settings.paths.data / IN_DATA / network_id
+    return Path(owner.home, IN_HOME, of_agent.resolve().name) if owner else of_agent
+
+
+def _try_to_save(
+    control: Control, key: FolderKey, folder: Path, owner: Account | None
+) -> list[str]:
+    for _ in range(_ATTEMPTS):
+        try:
+            return _save(control, key, folder, owner)
+        except FlowError as error:
+            problem = error.message
+    return [problem]
+
+
+def _save(control: Control, key: FolderKey, folder: Path, owner: Account | None) -> list[str]:
+    copies = control.store.saved_folders
+    known = copies.stamp(key)
+    problems: list[str] = []
+
+    with _archiver(owner, ["pack", str(folder), known, str(LIMIT)], problems) as (_, stream):
+        stamp = stream.readline().decode().strip()
+        position, piece = 0, stream.read(_PIECE)
+        while following := stream.read(_PIECE):
+            copies.add(key, stamp, position, piece, is_last=False)
+            position, piece = position + 1, following
+
+    # Only the exit code has shown that the archive is whole.
+    if piece:
+        copies.add(key, stamp, position, piece, is_last=True)
+    elif known and not stamp and not problems:
+        copies.remove(key)
+    return problems
+
+
+@contextmanager
+def _archiver(
+    owner: Account | None, arguments: list[str], problems: list[str]
+) -> Iterator[tuple[IO[bytes], IO[bytes]]]:
+    """Run `folder_archive` as the owner of a folder, and yield its input and output.
+
+    Raises:
+        Unavailable: it has failed.
+    """
+    try:
+        with TemporaryFile("w+", errors="replace") as errors:
+            with subprocess.Popen(
+                [sys.executable, "-I", "-S", folder_archive.__file__, *arguments],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=errors,
+                cwd="/",
+                env={},
+                user=owner.uid if owner else None,
+                group=owner.gid if owner else None,
+                extra_groups=os.getgrouplist(owner.name, owner.gid) if owner else None,
+            ) as process:
+                yield cast("IO[bytes]", process.stdin), cast("IO[bytes]", process.stdout)
+
+            errors.seek(0)
+            problems += errors.read().splitlines()
+    except OSError as error:
+        raise Unavailable(f"cannot {arguments[0]} {arguments[1]}: {error}") from error
+
+    if process.returncode:
+        cause = problems[-1] if problems else f"exit code {process.returncode}"
+        raise Unavailable(f"cannot {arguments[0]} {arguments[1]}: {cause}")
