@@ -91,12 +91,13 @@ def _folder(control: Control, network_id: str, owner: Account | None) -> Path:
 def _try_to_save(
     control: Control, key: FolderKey, folder: Path, owner: Account | None
 ) -> list[str]:
+    failures = []
     for _ in range(_ATTEMPTS):
         try:
             return _save(control, key, folder, owner)
         except FlowError as error:
-            problem = error.message
-    return [problem]
+            failures.append(error.message)
+    return failures[-1:]
 
 
 def _save(control: Control, key: FolderKey, folder: Path, owner: Account | None) -> list[str]:

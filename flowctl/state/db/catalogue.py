@@ -1588,7 +1588,7 @@ SAVED_FOLDER = Declaration(
     rights=Rights(
         reads="agent",
         writes={"agent": "INSERT, UPDATE (agent), DELETE"},
-        limits={"INSERT": OF_HOST, "DELETE": OF_HOST},
+        limits={"INSERT": OF_HOST, "UPDATE": "TRUE", "DELETE": OF_HOST},
         updated=OF_HOST,
     ),
     renaming=Renaming.CASCADES,

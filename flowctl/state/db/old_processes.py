@@ -6,6 +6,7 @@ Below the schema that the migration needs, every running process is excluded. Fr
 each process records its release, which is compared with the one in the name of the migration.
 """
 
+import sys
 from collections.abc import Iterator
 from math import ceil
 from typing import Any, NamedTuple
@@ -73,8 +74,9 @@ def refuse(database: Database, schema: int, exclusion: Exclusion) -> None:
     )
 
 
-def refuse_older(database: Database, release: str, feature: str) -> None:
-    """Raise `Refused` while a process runs that is older than a release."""
+def refuse_older(database: Database, feature: str) -> None:
+    """Raise `Refused` while a process runs that is older than this program."""
+    release = sys.modules["flowctl"].__version__  # that package imports this one, for its client
     now = micros(server_time(database))
     older = [
         process

@@ -8,7 +8,6 @@ from typing import Any
 from msgspec import Struct
 from peewee import SQL
 
-from flowctl import __version__
 from flowctl.base.text.formatting import plural
 from flowctl.errors import Refused
 from flowctl.model.cluster.fleet import Agent, Deployment, Node, Worker
@@ -210,7 +209,7 @@ class Fleets(Repository):
         Raises:
             Refused: a daemon or worker runs that is older than this program.
         """
-        old_processes.refuse_older(self.database, __version__, feature)
+        old_processes.refuse_older(self.database, feature)
 
     @reading
     def agents(self) -> list[Agent]:

@@ -31,7 +31,7 @@ def renew_copies(control: Control, report: Callable[[str], object]) -> list[str]
     problems: dict[str, list[str]] = {}
     if running:
         report("copying the files of tasks")
-        problems = _ask(control, running)
+        problems = _request_copies(control, running)
 
     # Without a running agent, as after `flowctl down`, the files of this host are still at hand.
     for agent in agents:
@@ -55,7 +55,7 @@ def refuse_incomplete(problems: list[str]) -> None:
         )
 
 
-def _ask(control: Control, agents: list[Agent]) -> dict[str, list[str]]:
+def _request_copies(control: Control, agents: list[Agent]) -> dict[str, list[str]]:
     """Return the problems of each agent that has begun."""
     answers: list[SavingAnswer] = []
 
