@@ -2,7 +2,7 @@
 
 `key`, `delay` and `timeout` are options of the client, but may also name parameters. Such a keyword
 goes to the function only if that cannot run without it. With `def read(key)`, `send(key="a")`
-passes an argument. With `def read(key="")`, it sets the idempotency key, and warns.
+passes an argument. With `def read(key="")`, it may mean either, and is refused.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,7 +13,6 @@ from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import Payload
 from flowctl.model.networks.flow import Argument, Socket
 from flowctl.portable.formats.dictionaries import DICTS
-from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.services.control import Control
 lazy from flowctl.services.networks import parameters
 
@@ -44,10 +43,9 @@ def divide(
 ) -> tuple[list[Payload], dict[str, Any]]:
     """Return the payloads and the options.
 
-    Warns of a keyword that may be either, and of a missing argument.
-
     Raises:
-        InvalidInput: a value cannot be sent, or it is not known which parameter it is for.
+        InvalidInput: a value cannot be sent, it is not known which parameter it is for, or a
+            keyword may be an option as well as an argument.
     """
     named = dict(given.named)
     options = {}
@@ -63,7 +61,7 @@ def divide(
 
 
 def _is_for_function(control: Control, socket: Socket, given: Invocation, name: str) -> bool:
-    """Return whether the function cannot run without a keyword; warn if it could merely take it."""
+    """Return whether the function needs a keyword; raise if it could merely take it."""
     known = parameters.expected(control, socket)
     parameter = _parameter_for(name, known, given)
     if parameter is None or _is_in_value(parameter, known, socket, given.value):
@@ -71,12 +69,11 @@ def _is_for_function(control: Control, socket: Socket, given: Invocation, name: 
     is_required = socket.task is not None and parameter.name == name and not parameter.has_default
     if is_required and parameters.unfilled(control, socket, [name]):
         return True
-    warn_sender(
-        f"{socket.name} does not receive {name}=: it is an option of the flowctl client. Write "
-        f"{socket.name}.options({name}=...) for the option; after it, also with None, {name}= is "
-        "an argument of the function"
+    raise InvalidInput(
+        f"{name}= may be an option of the client, or an argument of {socket.name}",
+        remedy=f"write {socket.name}.options({name}=...) for the option; after it, also with None, "
+        f"{name}= is an argument",
     )
-    return False
 
 
 def _parameter_for(name: str, known: Sequence[Argument], given: Invocation) -> Argument | None:

@@ -12,6 +12,7 @@ import pytest
 import requests
 
 from flowctl import Flow
+from flowctl.errors import InvalidInput
 from tests.acceptance.network_driver import STEPS, Stage, stage
 from tests.support.api import Api
 from tests.support.cluster import TIMEOUT, Cluster, until
@@ -359,16 +360,15 @@ def test_timeout_response_contains_the_result_url(api: Api, shop: Stage, web: st
     shop.command("cancel", "--run", late.json()["call"])
 
 
-def test_client_warns_if_its_options_collide_with_function_parameters(
+def test_client_refuses_options_that_collide_with_function_parameters(
     cluster: Cluster, shop: Stage
 ) -> None:
     with Flow("shop", state=cluster.settings.state, broker=cluster.settings.broker) as flow:
         assert flow.price.read("one", timeout=TIMEOUT) == "one/index.html"
-        with pytest.warns(UserWarning, match=r"price.read does not receive key=") as caught:
-            assert flow.price.read(bucket="one", key="a.txt") == "one/index.html"
-        with pytest.warns(UserWarning, match="does not receive delay=") as more:
-            flow.price.read.send("one", delay=0.01).result(TIMEOUT)
-        assert {warning.filename for warning in (*caught, *more)} == {__file__}
+        with pytest.raises(InvalidInput, match="key= may be an option"):
+            flow.price.read(bucket="one", key="a.txt")
+        with pytest.raises(InvalidInput, match="delay= may be an option"):
+            flow.price.read.send("one", delay=0.01)
         read = flow.price.read.options(timeout=TIMEOUT, delay=0.01)
         assert read("three", key="a.txt", delay=-1) == "three/a.txt"
         assert flow.price.read.s(key="a.txt")("two", timeout=TIMEOUT) == "two/a.txt"

@@ -436,7 +436,10 @@ def change_limit(line: Line, **keys: object) -> None:
 
 
 @pytest.mark.parametrize("keys", [{"limit": ONE}, {"fair": Fairness(by="key")}], ids=["by", "new"])
-def test_later_calls_wait_for_those_of_another_limit(store: Store, keys: dict[str, object]) -> None:
+def test_later_calls_wait_for_those_of_another_limit(
+    store: Store, keys: dict[str, object], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("flowctl.state.calls.changed_limits.MOST_MOVED", 2)
     line = Line(store, **keys)  # type: ignore[arg-type]
     send_orders(line, {"a1": "ann"})
     assert line.take() == "a1"

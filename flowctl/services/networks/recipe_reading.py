@@ -75,6 +75,8 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     """About undefined variables, and about what the import of the application has shown."""
     notes: tuple[str, ...] = ()
     """Harmless findings of the import of the application."""
+    result_seconds: float = 0.0
+    """How long its Celery applications expect results to be kept; 0 for the default."""
     unset_variables: frozenset[str] = frozenset()
     """The variables that the application looks up, and that have no value."""
     missing_variables: tuple[MissingVariable, ...] = ()
@@ -144,6 +146,7 @@ def with_findings(recipe: Recipe, discovery: Discovery) -> Recipe:
         warnings=(*recipe.warnings, *warnings),
         notes=tuple(discovery.notes),
         unset_variables=frozenset(discovery.unset),
+        result_seconds=discovery.result_seconds,
         missing_variables=tuple(discovery.missing),
     )
 

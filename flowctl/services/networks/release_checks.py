@@ -44,6 +44,7 @@ lazy from flowctl.services.networks import (
     edited_files,
     embedded_recipes,
     environment_plans,
+    kept_results,
     linked_joins,
     old_pythons,
     older_commits,
@@ -204,6 +205,13 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
     Refuses(lambda control, plan: linked_joins.check_edit(control, plan)),
     Refuses(lambda _control, plan: old_pythons.check(plan.changes)),
     Refuses(lambda _control, plan: reserved_names.check(plan)),
+    Refuses(
+        lambda control, plan: (
+            kept_results.check(control, seconds)
+            if (seconds := plan.recipe.result_seconds)
+            else None
+        )
+    ),
     Refuses(lambda control, plan: foreign_queues.check(control, plan.changes)),
     Refuses(lambda control, plan: waiting_work.check(control, plan)),
     # What is left to do.

@@ -186,7 +186,8 @@ class Discovery:
         applied = partial(self._applied_processors, source, description)
         if source.celery:
             self._celery.append(description)
-            self.result_seconds = max(self.result_seconds, description.result_seconds)
+            if not self._is_private:
+                self.result_seconds = max(self.result_seconds, description.result_seconds)
             self.notes += celery_plans.cost_of_processors(description, report.memory)
         if self._hosts_of:
             added = celery_plans.added_queues(description, applied(""))

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from flowctl.base.system import file_names
 from flowctl.base.system.files import write_project_file
-from flowctl.base.text.formatting import first_of, size
+from flowctl.base.text.formatting import first_of, printable, size
 from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.snapshots import MAX_FILES, MAX_SIZE, FileKind, Upload
@@ -43,6 +43,7 @@ _PACKAGE_LIST = re.compile(r".+\.(?:txt|in|toml|lock)|pip\.(?:conf|ini)|Pipfile|
 _LOGIN = re.compile(rb"https?://(?:[^\s/:@]{0,200}:[^\s/@$*{<][^\s/@]{0,4000}|[\w-]{20,200})@")
 """A password or a token in a URL, but no placeholder."""
 _GIT_CRYPT = b"\0GITCRYPT\0"
+_OR_EXCLUDE = "or list them in `exclude` if tasks do not need them"
 _SUBMODULE_PATH = re.compile(r"^\s*path\s*=\s*(.*\S)", re.MULTILINE)
 _SQLITE = b"SQLite format 3\0"
 
@@ -56,10 +57,11 @@ def read_project(
 
     Raises:
         TooLarge: they exceed a limit; no file has been read then.
-        InvalidInput: the folder or one of its files cannot be read.
+        InvalidInput: the folder or one of its files cannot be read, or a file lacks its content.
     """
     index = GitIndex(Path(folder).resolve())
     files, skipped = _read_files(folder, exclude, private, index)
+    _refuse_unfiltered(files)
     if not warns:
         return Upload(*snapshots.pack(files), ())
     warnings = (
@@ -163,23 +165,28 @@ def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]
         )
 
 
+def _refuse_unfiltered(files: dict[str, tuple[FileKind, bytes]]) -> None:
+    """Refuse files that a checkout has as the repository stores them, without their git filter."""
+    contents = {path: content for path, (_, content) in sorted(files.items())}
+    if pointers := [path for path in contents if lfs_pointers.digest_in(contents[path])]:
+        raise InvalidInput(
+            printable(f"tasks would read pointers of Git LFS in place of {first_of(pointers)}"),
+            remedy=f"run `git lfs pull`, {_OR_EXCLUDE}",
+        )
+    if locked := [path for path in contents if contents[path].startswith(_GIT_CRYPT)]:
+        raise InvalidInput(
+            printable(f"tasks would read {first_of(locked)} encrypted"),
+            remedy=f"run `git-crypt unlock`, {_OR_EXCLUDE}",
+        )
+
+
 def _checkout_warnings(
     root: Path, exclude: Sequence[str], files: dict[str, tuple[FileKind, bytes]]
 ) -> Iterator[str]:
     """Yield warnings for the parts of a repository that its checkout lacks."""
-    contents = {path: content for path, (_, content) in sorted(files.items())}
-    remedy = "or list them in `exclude` if tasks do not need them"
-
-    if pointers := [path for path in contents if lfs_pointers.digest_in(contents[path])]:
-        yield (
-            f"tasks would read pointers of Git LFS in place of {first_of(pointers)}; "
-            f"run `git lfs pull`, {remedy}"
-        )
-    if locked := [path for path in contents if contents[path].startswith(_GIT_CRYPT)]:
-        yield f"tasks would read {first_of(locked)} encrypted; run `git-crypt unlock`, {remedy}"
-
+    _, modules = files.get(".gitmodules", ("file", b""))
     excluded = list(rules_of(root, exclude))
-    declared = _SUBMODULE_PATH.findall(contents.get(".gitmodules", b"").decode(errors="replace"))
+    declared = _SUBMODULE_PATH.findall(modules.decode(errors="replace"))
     empty = [
         path
         for path in declared
@@ -188,7 +195,7 @@ def _checkout_warnings(
     if empty:
         yield (
             f"submodules are not checked out: {first_of(empty)}; "
-            f"run `git submodule update --init --recursive`, {remedy}"
+            f"run `git submodule update --init --recursive`, {_OR_EXCLUDE}"
         )
 
 

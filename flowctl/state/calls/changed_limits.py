@@ -25,9 +25,12 @@ from flowctl.state.db.rows import among, select
 from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import HeldCallRow
 
+MOST_MOVED = 5000
+"""Calls of a socket in one transaction."""
 _READ_AT_ONCE = 500
 """Messages; each may have a megabyte."""
 _IS_LIMITED = SQL("reason IN ('debounce', 'limit', 'fair', 'running', 'retry', 'ended')")
+_IS_WAITING = SQL("reason IN ('debounce', 'limit', 'fair')")
 _WITHOUT_PLACE = (
     "reason = 'limit', partition = limit_partition, turn = 0, next_start = 0,"
     " due_at = CASE reason WHEN 'limit' THEN due_at END"
@@ -45,15 +48,19 @@ class _Call(NamedTuple):
 
 def regroup(
     database: Database, socket: QueueName, spec: SocketSpec, arguments: Sequence[Argument], now: int
-) -> None:
-    """Put the calls of a socket under its present limit; the held calls must be locked."""
+) -> bool:
+    """Put calls of a socket under its present limit; return whether more may be left.
+
+    The running ones go first, then the oldest. The held calls must be locked.
+    """
     if spec.limit is None:
-        return
+        return False
 
     row = HeldCallRow
     name = spec.limit_name(socket)
     is_outdated = (row.limit_name != name) | row.limit_by.not_in(["", limit_field(spec.limit)])
-    outdated = select(database, [row.seq], row.socket == socket, _IS_LIMITED, is_outdated)
+    where = row.socket == socket, _IS_LIMITED, is_outdated
+    outdated = select(database, [row.seq], *where, order=[_IS_WAITING, row.seq], limit=MOST_MOVED)
 
     former: set[Partition] = set()
     present: set[Partition] = set()
@@ -67,6 +74,7 @@ def regroup(
 
     fill_places(database, dict.fromkeys(present, spec.limit), [socket], now)
     wake_partitions(database, sorted(former - present))  # other sockets may share them
+    return len(outdated) == MOST_MOVED
 
 
 def _partition(call: _Call, spec: SocketSpec, arguments: Sequence[Argument]) -> str:

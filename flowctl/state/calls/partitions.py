@@ -341,7 +341,6 @@ class Partitions(Repository):
         self.database.change(row.update(due_at=0).where(*where, SQL(f"NOT ({IS_KEPT})")))
         recheck_partitions(self.database, sockets)
 
-    @idempotent_writing
     def regroup(
         self,
         sockets: Sockets,
@@ -352,10 +351,21 @@ class Partitions(Repository):
 
         `arguments` are the parameters of the tasks.
         """
-        lock_held(self.database, sockets)
-        at = micros(now or server_time(self.database))
         for socket, spec in sockets.items():
-            changed_limits.regroup(self.database, socket, spec, arguments.get(socket, ()), at)
+            while self._regroup_some(socket, spec, arguments.get(socket, ()), now):
+                pass
+
+    @idempotent_writing
+    def _regroup_some(
+        self,
+        socket: QueueName,
+        spec: SocketSpec,
+        arguments: Sequence[Argument],
+        now: datetime | None,
+    ) -> bool:
+        lock_held(self.database, [socket])
+        at = micros(now or server_time(self.database))
+        return changed_limits.regroup(self.database, socket, spec, arguments, at)
 
     @reading
     def lengths(self, queues: Collection[QueueName], most: int) -> dict[QueueName, int]:

@@ -15,7 +15,7 @@ from agentd.provisioning.allowed_sources import SourceRefused
 from agentd.provisioning.builds import BuildLog
 from agentd.provisioning.sources import fetch_code
 from flowctl.base.clock import SystemClock
-from flowctl.errors import BuildFailed, Refused
+from flowctl.errors import BuildFailed, InvalidInput, Refused
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source, SourceKind
 from flowctl.services.control import Control
 from flowctl.services.networks import recipes
@@ -160,10 +160,15 @@ def test_a_package_from_git_with_pointers_fails_the_build(
 def test_an_upload_names_what_its_checkout_lacks(tmp_path: Path) -> None:
     write(tmp_path, {"a.csv": POINTER, ".gitmodules": '[submodule "lib"]\n\tpath = lib\n'})
     (tmp_path / "lib").mkdir()
-    pointers, submodules = read_project(str(tmp_path)).warnings
-    assert "pointers of Git LFS in place of a.csv; run `git lfs pull`" in pointers
+    with pytest.raises(InvalidInput, match=r"pointers of Git LFS in place of a\.csv"):
+        read_project(str(tmp_path), warns=False)
+    (submodules,) = read_project(str(tmp_path), exclude=["a.csv"]).warnings
     assert submodules.startswith("submodules are not checked out: lib;")
     assert read_project(str(tmp_path), exclude=["a.csv", "lib/"]).warnings == ()
+
+    (tmp_path / "a.csv").write_bytes(b"\0GITCRYPT\0secret")
+    with pytest.raises(InvalidInput, match=r"a\.csv encrypted"):
+        read_project(str(tmp_path))
 
 
 def test_a_plan_finds_the_filters_of_a_repository(repository: Repository) -> None:

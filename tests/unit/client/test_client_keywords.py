@@ -79,16 +79,17 @@ def test_the_keyword_is_the_option_if_the_parameter_has_its_value(shop: Flow) ->
     assert sent(shop, "lookup") == {"": "a"}
 
 
-def test_a_keyword_that_may_be_either_is_the_option_and_warns(shop: Flow) -> None:
-    with pytest.warns(UserWarning, match=r"p\.fetch\.options\(key=\.\.\.\)") as caught:
+def test_a_keyword_that_may_be_either_is_refused(shop: Flow) -> None:
+    with pytest.raises(InvalidInput, match=r"key= may be an option .* argument of p\.fetch"):
         shop.p.fetch.send(url="u", key="once")
-    assert (sent(shop, "fetch"), caught[0].filename) == ({"url": "u"}, __file__)
-    with pytest.warns(UserWarning, match="does not receive delay="):
+    with pytest.raises(InvalidInput, match="delay= may be an option"):
         shop.p.anything.send(size=1, delay=0)
+    shop.p.fetch.options(key="once").send(url="later")
+    assert sent(shop, "fetch") == {"url": "later"}
 
 
-def test_the_source_code_warns_before_a_worker_has_loaded_it(unloaded: Flow) -> None:
-    with pytest.warns(UserWarning, match="does not receive key="):
+def test_the_source_code_decides_before_a_worker_has_loaded_it(unloaded: Flow) -> None:
+    with pytest.raises(InvalidInput, match="key= may be an option"):
         unloaded.p.read.send("logs", key="a.txt")
 
 

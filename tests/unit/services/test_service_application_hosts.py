@@ -17,6 +17,7 @@ from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, canaries, python_flows, renaming
 from flowctl.services.networks.plans import Plan
+from flowctl.services.records import retention
 from flowctl.services.sources import application_hosts, applications
 from flowctl.services.sources.probes import Description, Report
 from flowctl.services.sources.trial_imports import Trial
@@ -114,6 +115,24 @@ def test_an_upload_gets_and_keeps_the_variables_of_its_libraries(
     monkeypatch.delenv("AWS_PROFILE")
     with pytest.raises(Refused, match="the tasks have AWS_PROFILE from an earlier apply"):
         apply(control)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("lifetime", ["None", "30 * 86400", "datetime.timedelta(days=8)"])
+def test_results_must_not_be_expected_for_longer_than_calls_are_kept(
+    control: Control, project: Path, lifetime: str
+) -> None:
+    code = "import celery, datetime\napp = celery.Celery('shop', backend='flowctl://')\n"
+    write(
+        project,
+        {"shop.py": f"{code}app.conf.result_expires = {lifetime}\n@app.task\ndef add(): ..."},
+    )
+    with pytest.raises(Refused, match="result_expires keeps results for longer than the 7d"):
+        apply(control)
+
+    if lifetime != "None":
+        retention.keep(control, "calls", 30 * 86400)
+        assert apply(control)[0].source.celery == "shop"
 
 
 @pytest.mark.slow
