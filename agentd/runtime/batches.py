@@ -119,7 +119,7 @@ class BatchTask(TypedTask):
         member.offered = {name: MAKE[name](head) for name in self.offers if name != "output"}
         offered = {**member.offered, "output": None} if "output" in self.offers else member.offered
         try:
-            values = self._by_name(read_input(head, body, keeps_marks=True), head)
+            values = self._by_name(read_input(head, body, keeps_marks=self._is_typed), head)
             member.args, kwargs = self._load(values, offered)
         except Mismatch as error:
             raise Fault("schema" if self._is_typed else "malformed", str(error)) from None

@@ -27,7 +27,7 @@ class Task:
     module = ""
     """What is recorded as its module, if not that of its processor."""
     keeps_marks = False
-    """Whether its input keeps the marks of unset fields, which only converters read."""
+    """Whether its input keeps its marks, which only converters read."""
     declared: Any = None
     """The `flowctl.Task`, if an app declared it."""
 

@@ -14,6 +14,7 @@ from typing import Any
 from flowctl.portable.converters import unknown_fields
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.formats.failure_values import Failure, set_input
+from flowctl.portable.formats.type_marks import split
 from flowctl.portable.tasks import app
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.hooks import run_task
@@ -146,13 +147,18 @@ def dump_result(converter: Converter, value: Any) -> Any:
     if isinstance(value, Composition):
         return value
     try:
-        if isinstance(value, _BINARY) and converter.name in ("Any", *_BYTES):
+        if isinstance(value, _BINARY) and _is_raw(converter, value):
             return value
         return converter.dump(value)
     except Mismatch as error:
-        raise Fault("result", str(error.inside("result"))) from None
+        raise Fault("result", str(error)) from None
     except RecursionError:
         raise Fault("result", "the result is nested too deeply, or contains itself") from None
+
+
+def _is_raw(converter: Converter, value: Any) -> bool:
+    """Return whether bytes need no JSON; without an annotation, a `bytearray` needs its mark."""
+    return converter.name in _BYTES or (converter.name == "Any" and type(value) is not bytearray)
 
 
 def context_of(call: dict[str, Any]) -> app.Context:
@@ -187,4 +193,4 @@ def _run_input(call: dict[str, Any], run_id: str, task: Any) -> Any:
     if first.name not in given:
         return first.default
     with unknown_fields.ignoring():  # as a webhook does; any other call has checked them
-        return signature.converters[first.name].load(given[first.name])
+        return signature.converters[first.name].load(split(given)[0][first.name])

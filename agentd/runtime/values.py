@@ -8,8 +8,7 @@ A *reference* is a JSON object such as `{"$flowctl": ID, "type": "list", "size":
 value that is not JSON has no file: its ID is `""`, and its bytes are in the member `data`. An
 object that has the key `$flowctl` but not this form is ordinary data (`references.is_reference`).
 
-The key `$flowctl_unset` of an object names the fields that a pydantic model left unset; only typed
-tasks keep that key.
+The key `$flowctl_unset` of an object has its marks (`type_marks.py`); only typed tasks keep it.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from typing import Any, NoReturn
 JSON = "application/json"
 BYTES = "application/octet-stream"
 MARK = b'"$flowctl"'
-"""The key of a reference; not a mark of unset fields."""
+"""The key of a reference; not that of marks."""
 LARGE = 1 << 20
 """As in `flowctl.portable.formats.references`, which is loaded only if a call needs it."""
 

@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from flowctl.base.forking import Lock
+from flowctl.portable.formats.frozen_time import read_frozen_time
 from flowctl.portable.formats.unset_marks import without_marks
 
 MAX_DEPTH = 250
@@ -28,15 +29,7 @@ _known: dict[Any, msgspec.json.Decoder[Any]] = {}
 def json_decoder[T](kind: type[T]) -> msgspec.json.Decoder[T]:
     """Return a reusable JSON decoder for a type."""
     with _looking_up:
-        return msgspec.json.Decoder(kind, dec_hook=_read_frozen_time)
-
-
-def _read_frozen_time(kind: type, value: object) -> object:
-    """Read a time whose annotation was resolved while freezegun had replaced `datetime`."""
-    for base in kind.__mro__:
-        if (base.__module__, base.__name__) == ("datetime", "datetime"):
-            return msgspec.convert(value, base)
-    return value
+        return msgspec.json.Decoder(kind, dec_hook=read_frozen_time)
 
 
 def msgpack_decoder[T](kind: type[T]) -> msgspec.msgpack.Decoder[T]:
@@ -74,7 +67,7 @@ def depth(content: bytes, *, above: int = MAX_DEPTH) -> int:
 
 
 def json_value(content: bytes) -> Any:
-    """Return the value of a JSON text from users or their functions, without marks of unset fields.
+    """Return the value of a JSON text from users or their functions, without marks.
 
     Raises:
         msgspec.DecodeError: the text is not JSON, or is nested more than `MAX_DEPTH` levels deep.

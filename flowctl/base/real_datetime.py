@@ -6,6 +6,8 @@ freezegun stays for the life of the process, and msgspec cannot encode that subc
 
 from datetime import UTC, datetime
 
-DATETIME: list[type[datetime]] = [c for c in datetime.__mro__ if c.__module__ == "datetime"]
+from flowctl.portable.formats.frozen_time import real_class
+
+DATETIME: list[type[datetime]] = [real_class(datetime)]
 """In a list, where freezegun does not replace it."""
 EPOCH = DATETIME[0](1970, 1, 1, tzinfo=UTC)

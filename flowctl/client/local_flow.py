@@ -294,7 +294,6 @@ class LocalFlow:
     def sent(self, task: Task[..., Any]) -> list[dict[str, Any]]:
         """Return the arguments, by name, of each send to a task by the test or by other tasks."""
         queue = self._socket(task).queue
-        converters = task.signature.converters
         bodies: dict[str, bytes] = {}
         for sent in self._queue.sent or ():
             if sent.queue == queue and sent.message.content_type == ARGUMENTS:
@@ -302,10 +301,7 @@ class LocalFlow:
         calls_sent = [
             value_of(Value(body), self._control, keeps_marks=True) for body in bodies.values()
         ]
-        return [
-            {name: converters[name].load(value) for name, value in values.items()}
-            for values in calls_sent
-        ]
+        return list(map(task.signature.load_by_name, calls_sent))
 
     def approvals(self, socket: DeclaredApproval[Any, Any] | str) -> list[Approval]:
         """Return the calls that wait for a decision at an approval.

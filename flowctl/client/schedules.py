@@ -116,10 +116,9 @@ def _arguments_in(payload: str, task: Task[..., Any] | None) -> Mapping[str, Any
     if not payload:
         return None
     body = Value(payload.encode())
-    converters = task.signature.converters if task else {}
-    with suppress(Mismatch, KeyError):
-        values = value_of(body, keeps_marks=True)
-        return {name: converters[name].load(value) for name, value in values.items()}
+    if task:
+        with suppress(Mismatch, KeyError):
+            return task.signature.load_by_name(value_of(body, keeps_marks=True))
     return dict(value_of(body))
 
 

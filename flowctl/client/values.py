@@ -19,6 +19,7 @@ from flowctl.model.calls.values import BYTES, JSON, Value
 from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.masked_originals import with_originals
 from flowctl.portable.formats.references import MARK
+from flowctl.portable.formats.type_marks import split
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.tasks.durations import to_delay, to_seconds
 from flowctl.portable.tasks.sending import Request
@@ -85,7 +86,7 @@ def payload_of(request: Request) -> Payload:
     """Return the body of the message for the call of a task."""
     if not request.is_for_join:
         return arguments(request.arguments)
-    ((name, value),) = request.arguments.items()
+    ((name, value),) = split(request.arguments)[0].items()
     return payload(value, name)
 
 
@@ -137,7 +138,7 @@ def _refuse_keys(value: object) -> None:
 def value_of(result: Value, control: Control | None = None, *, keeps_marks: bool = False) -> Any:
     """Return the Python value of a result: decoded JSON, text or bytes.
 
-    `control` reads large values. `keeps_marks` keeps the marks of unset fields, for a converter.
+    `control` reads large values. `keeps_marks` keeps the marks, for a converter.
 
     >>> value_of(Value(b'{"b": 1.5}')), value_of(Value(b"hi", "text/plain"))
     ({'b': 1.5}, 'hi')

@@ -37,7 +37,13 @@ from flowctl.model.calls.pointers import Path, Pointer
 from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.ids import CallId
 from flowctl.portable.formats.failure_values import FAILURE_MARK
-from flowctl.portable.formats.references import split_list, whole_reference
+from flowctl.portable.formats.references import (
+    inline_json,
+    inline_reference,
+    split_list,
+    whole_reference,
+)
+from flowctl.portable.formats.type_marks import chunk_mark, mark_in, marked
 
 _EMPTY = b"[]"
 
@@ -228,14 +234,20 @@ def _inputs_of_children(node: Node, value: Value) -> list[Value] | Failure:
     if whole and (chunks := split_list(whole, node.size)) is not None:
         return [Value(msgspec.json.encode(chunk)) for chunk in chunks]
 
+    body = (whole and inline_json(whole)) or value.body
     try:
-        items = _ITEMS.decode(value.body if value.content_type == JSON else b"")
+        items = _ITEMS.decode(body if value.content_type == JSON else b"")
     except msgspec.DecodeError, RecursionError:
         return Failure(type="segment", message="only a list can be divided into chunks")
-    chunk_starts = range(0, len(items), node.size)
-    return [
-        Value(_json_list(map(bytes, items[start : start + node.size]))) for start in chunk_starts
-    ]
+
+    mark = mark_in(whole or {})
+    inputs = []
+    for start in range(0, len(items), node.size):
+        chunk = _json_list(map(bytes, items[start : start + node.size]))
+        if of_chunk := chunk_mark(mark, start, start + node.size):
+            chunk = msgspec.json.encode(marked(inline_reference(chunk), of_chunk))
+        inputs.append(Value(chunk))
+    return inputs
 
 
 _ITEMS = decoding.json_decoder(list[msgspec.Raw])

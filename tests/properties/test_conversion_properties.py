@@ -1,15 +1,9 @@
-"""Values of generated types arrive equal and with equal types, or their send is refused or warns."""
+"""Values of generated types arrive equal and with equal types, or their send is refused."""
 
 import collections
 import dataclasses
-import datetime as dt
-import enum
 import json
-import warnings
-from decimal import Decimal
-from pathlib import Path
-from typing import Any, Literal, NamedTuple, TypedDict, Union
-from uuid import UUID
+from typing import Any, NamedTuple, TypedDict, Union
 
 import msgspec
 import pydantic
@@ -18,54 +12,17 @@ from hypothesis import given, reject, settings
 from hypothesis import strategies as st
 
 from flowctl.portable.converters.conversion import converter
-from flowctl.portable.converters.scalar_types import Mismatch
+from flowctl.portable.converters.scalar_types import Converter, Mismatch
+from flowctl.portable.formats.unset_marks import unmarked, without_marks
+from flowctl.portable.formats.value_files import ValueReader, ValueWriter
 from flowctl.portable.tasks.signatures import schema_of
 from flowctl.recipe.load.typed_contracts import contract_of
-
-
-class Color(enum.Enum):
-    RED = "a"
-    ONE = 1
-
-
-@dataclasses.dataclass
-class Page[T]:
-    data: T
+from tests.support.typed_values import SCALARS, TEXTS, Kind, Page, Typed, described, typed_values
 
 
 @dataclasses.dataclass
 class Pages[T](Page[list[T]]):
     pass
-
-
-class Kind(NamedTuple):
-    """An annotation and its values."""
-
-    hint: Any
-    values: st.SearchStrategy[Any]
-
-
-TEXTS = st.sampled_from(["", "a", "1", "null", "YWJj", "2030-01-31", "ü\0", "a/"])
-ZONES = st.sampled_from([None, dt.UTC, dt.timezone(dt.timedelta(hours=-2))])
-MOMENTS = st.datetimes(timezones=ZONES)
-SCALARS = st.sampled_from(
-    [
-        Kind(type(None), st.none()),
-        Kind(bool, st.booleans()),
-        Kind(int, st.integers()),
-        Kind(float, st.floats(allow_nan=False, allow_infinity=False)),
-        Kind(str, TEXTS),
-        Kind(bytes, st.sampled_from([b"", b"abc"])),
-        Kind(Decimal, st.decimals(allow_nan=False, allow_infinity=False)),
-        Kind(UUID, st.uuids()),
-        Kind(dt.date, st.dates()),
-        Kind(dt.datetime, MOMENTS.filter(lambda moment: moment.tzinfo or not moment.fold)),
-        Kind(dt.time, st.times(timezones=ZONES)),
-        Kind(dt.timedelta, st.timedeltas()),
-        Kind(Color, st.sampled_from(Color)),
-        Kind(Literal["a", "1"], st.sampled_from(["a", "1"])),
-    ]
-)
 
 
 def _collections(item: Kind) -> st.SearchStrategy[Kind]:
@@ -138,27 +95,29 @@ def _ambiguous(inner: st.SearchStrategy[Kind]) -> st.SearchStrategy[Kind]:
 UNUSUAL = st.sampled_from(
     [
         Kind(float, st.floats()),
-        Kind(dt.datetime, MOMENTS),  # one without a zone loses its `fold`
-        Kind(Path, TEXTS.map(Path)),
         Kind(Any, st.one_of(TEXTS, st.dates(), st.just(1j), st.just({1: 2}))),
     ]
 )
 
 
-def described(value: Any) -> Any:
-    """Return plain values that are equal only if the values and all their types are."""
-    if isinstance(value, pydantic.BaseModel):
-        return type(value), described(dict(value)), value.model_fields_set
-    if isinstance(value, msgspec.Struct):
-        return type(value), described(msgspec.structs.asdict(value))
-    if dataclasses.is_dataclass(value):
-        return type(value), described(vars(value))
-    if isinstance(value, list | tuple | dict | collections.deque):
-        items = value.items() if isinstance(value, dict) else value
-        return type(value), [described(item) for item in items]
-    if isinstance(value, set):
-        return set, {described(item) for item in value}
-    return type(value), value
+def arrival(of_type: Converter, value: Any) -> tuple[Any, bytes]:
+    """Return what a typed receiver gets, and the body of the message."""
+    body = ValueWriter().dump(of_type.dump(value))
+    return of_type.load(ValueReader(str).load(body, keeps_marks=True)), body
+
+
+@pytest.mark.slow
+@settings(max_examples=300)
+@given(typed_values())
+def test_a_common_value_arrives_and_other_readers_get_plain_json(typed: Typed) -> None:
+    found = converter(typed.hint)
+    arrived, body = arrival(found, typed.value)
+    assert described(arrived) == described(typed.value)
+
+    plain = json.loads(without_marks(body))
+    assert plain == ValueReader(str).load(body) == unmarked(found.dump(typed.value))
+    contract = contract_of(json.dumps(schema_of(found), separators=(",", ":")))
+    assert contract.violations(plain) == []
 
 
 @pytest.mark.slow
@@ -167,23 +126,20 @@ def described(value: Any) -> Any:
 def test_a_value_of_a_plain_type_arrives_and_matches_its_schema(kind: Kind, data: Any) -> None:
     value = data.draw(kind.values)
     found = converter(kind.hint)
-    written = json.loads(json.dumps(found.dump(value), allow_nan=False))
-    assert described(found.load(written)) == described(value)
+    arrived, body = arrival(found, value)
+    assert described(arrived) == described(value)
     contract = contract_of(json.dumps(schema_of(found), separators=(",", ":")))
-    assert contract.violations(written) == []
+    assert contract.violations(json.loads(without_marks(body))) == []
 
 
 @pytest.mark.slow
 @settings(max_examples=150)
 @given(st.recursive(SCALARS | UNUSUAL, _ambiguous, max_leaves=5), st.data())
-def test_no_value_changes_silently(kind: Kind, data: Any) -> None:
+def test_no_value_changes(kind: Kind, data: Any) -> None:
     value = data.draw(kind.values)
-    with warnings.catch_warnings():
-        warnings.simplefilter("error", UserWarning)
-        try:
-            found = converter(kind.hint)
-            written = found.dump(value)
-        except Mismatch, UserWarning:
-            return
-    arrived = found.load(json.loads(json.dumps(written, allow_nan=False)))
-    assert described(arrived) == described(value)
+    try:
+        found = converter(kind.hint)
+        found.dump(value)
+    except Mismatch:
+        return
+    assert described(arrival(found, value)[0]) == described(value)

@@ -30,8 +30,10 @@ from hypothesis import given, strategies
 
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.scalar_types import Mismatch
+from flowctl.portable.formats.unset_marks import unmarked
 from flowctl.portable.tasks.signatures import Signature, arguments_of, schema_of
 from flowctl.recipe.load.typed_contracts import contract_of
+from tests.support.typed_values import described
 
 UserId = NewType("UserId", int)
 NOON = datetime(2030, 1, 31, 12, tzinfo=UTC)
@@ -247,7 +249,7 @@ def test_numpy_scalars_are_plain_numbers_for_other_annotations() -> None:
     wire = converter(tuple[int, float, bool, Any]).dump(
         (np.int64(1), np.float32(2), np.True_, np.uint8(3))
     )
-    assert json.dumps(wire) == "[1, 2.0, true, 3]"
+    assert json.dumps(unmarked(wire)) == "[1, 2.0, true, 3]"
 
 
 @pytest.mark.parametrize(
@@ -274,8 +276,8 @@ def test_other_senders_may_write_the_usual_forms(annotation: Any, wire: Any, val
         (list[str], "abc", "expected list[str], got str 'abc'"),
         (int | None, "1", "expected int, got str '1'"),
         (int | str, None, "expected int | str, got None"),
-        (Any, {"at": [NOON]}, "['at'][0]: datetime is not JSON"),
-        (dict, {1: 2}, "the key 1 would become text"),
+        (Any, {"at": [1j]}, "['at'][0]: complex is not JSON"),
+        (dict, {1: 2, "1": 3}, "two keys would become the same text"),
         (list[Line], [Line(1)], "[0].price: expected Decimal, got int 1"),
         (Line, Gift(Decimal(1)), 'Gift would arrive as Line, without "note"'),
         (Line | Twin, Twin(Decimal(1), set()), "this Twin would arrive as Line"),
@@ -298,7 +300,6 @@ def test_other_senders_may_write_the_usual_forms(annotation: Any, wire: Any, val
             'homes[0]: Flat would arrive as Address, without "floor"; annotate it as Flat | Address',
         ),
         (set[int] | list[int], [1, 1, 2], "changes it to {1, 2}, so put list[int] first"),
-        (time, time(9, tzinfo=ZoneInfo("Europe/Berlin")), "would arrive without its zone"),
         (float, 2**53 + 1, "would arrive as 9007199254740992.0"),
         (datetime, pd.Timestamp(1), "would lose its nanoseconds"),
         (timedelta, pd.Timedelta(1), "would lose its nanoseconds"),
@@ -307,12 +308,8 @@ def test_other_senders_may_write_the_usual_forms(annotation: Any, wire: Any, val
         (Literal["red", Color.RED], Color.RED, "would arrive as 'red'"),
         (Price, Price(2), "cents: 200 would arrive as 20000; the constructor of Price runs again"),
         (Note, Note(cents=2), "cents: 200 would arrive as 20000; validators run again"),
-        (
-            Note,
-            Note(details={"at": date.min}),
-            "details['at']: datetime.date(1, 1, 1) would arrive as '0001-01-01'",
-        ),
-        (Note, Note(details={1: 2}), "annotate the type of the keys"),
+        (Note, Note(details={"color": Color.RED}), "Color is not JSON"),
+        (Reading, Reading(level=1, cache=float("inf")), "cache: inf would not arrive"),
         (np.int8, 300, "a value that fits in int8"),
     ],
 )
@@ -364,7 +361,6 @@ def test_types_that_would_lose_data_are_refused(annotation: Any, complaint: str)
         (bytes | str, "not base64!", "not base64!"),
         (list[str] | list[bytes], [], []),
         (Flat | Address, Flat(zip=1, floor=2), Flat(zip=1, floor=2)),
-        (Reading, Reading(level=1, cache=float("inf")), Reading(level=1)),
     ],
 )
 def test_a_value_may_arrive_in_another_form_if_nothing_is_lost_by_accident(
@@ -375,27 +371,26 @@ def test_a_value_may_arrive_in_another_form_if_nothing_is_lost_by_accident(
 
 
 @pytest.mark.parametrize(
-    ("annotation", "value", "arrived", "warning"),
+    ("annotation", "value"),
     [
-        (datetime, REPEATED_HOUR, datetime(2030, 10, 27, 1, 30, tzinfo=UTC), "a fixed offset"),
-        (str | Path, Path("a/b"), "a/b", "this Path arrives as str"),
-        (date | str, "2030-01-31", date(2030, 1, 31), "this str arrives as date"),
-        (list[int] | set[int], {1}, [1], "this set[int] arrives as list[int]"),
-        (int | Access, Access.READ, 1, "this Access arrives as int"),
-        (Line, Refund(Decimal(1)), Line(Decimal(1)), "this Refund arrives as Line"),
-        (Address, NewAddress(zip=1), Address(zip=1), "this NewAddress arrives as Address"),
-        (Note, Note(place=Path("a")), Note(place="a"), "Note.place: this PosixPath arrives as str"),
-        (Note, Note(score=1.26), Note(score=1.3), "Note.score arrives changed by a serializer"),
-        (Job, started(Job()), Job(), "Job.state has init=False, so it is not sent"),
+        (datetime, REPEATED_HOUR),
+        (time, time(9, tzinfo=ZoneInfo("Europe/Berlin"))),
+        (str | Path, Path("a/b")),
+        (date | str, "2030-01-31"),
+        (list[int] | set[int], {1}),
+        (int | Access, Access.READ),
+        (Line, Refund(Decimal(1))),
+        (Address, NewAddress(zip=1)),
+        (Note, Note(place=Path("a"))),
+        (Note, Note(score=1.26)),
+        (Note, Note(details={"at": date.min})),
+        (Note, Note(details={1: 2})),
+        (Job, started(Job())),
     ],
 )
-def test_a_change_that_the_declarations_ask_for_warns(
-    annotation: Any, value: Any, arrived: Any, warning: str
-) -> None:
+def test_a_value_arrives_although_its_json_does_not_determine_it(annotation, value) -> None:
     found = converter(annotation)
-    with pytest.warns(UserWarning, match=re.escape(warning)) as caught:
-        assert found.load(found.dump(value)) == arrived
-    assert caught[0].filename == __file__
+    assert described(found.load(found.dump(value))) == described(value)
 
 
 def test_classes_of_one_name_keep_their_own_converters() -> None:
@@ -482,8 +477,8 @@ def test_a_model_that_compares_only_its_id_must_arrive_whole():
     assert written["items"] == [*written["by_time"].values()] == [{"id": 1, "data": {"a": 1}}]
     changed = Entity(id=1, data={"price": Decimal("1.5")})
     for value in (Entities(items=[changed]), Entities(members={changed})):
-        with pytest.raises(Mismatch, match="would arrive"):
-            dump(value)
+        arrived = converter(Entities).load(dump(value))
+        assert [entity.data for entity in (*arrived.items, *arrived.members)] == [changed.data]
 
 
 @dataclass
@@ -497,7 +492,7 @@ class Picture:
 
 def test_the_constructor_of_a_dataclass_is_tried_on_a_copy_of_its_array():
     scaled = Picture(np.full(3, 255.0), 255)
-    with pytest.warns(UserWarning, match="the constructor of Picture runs again"):
+    with pytest.raises(Mismatch, match="the constructor of Picture runs again"):
         converter(Picture).dump(scaled)
     assert scaled.pixels.tolist() == [1, 1, 1]
 
@@ -520,7 +515,7 @@ class Report:
 
 
 @pytest.mark.parametrize("change", CHANGES)
-def test_a_table_that_its_constructor_changes_again_is_reported(change):
+def test_a_table_that_its_constructor_changes_again_is_refused(change):
     columns = {
         "price": [80.0],
         "count": pd.array([None], "Int64"),
@@ -529,7 +524,7 @@ def test_a_table_that_its_constructor_changes_again_is_reported(change):
     }
     report = Report(pd.DataFrame(columns), change)
     before = report.frame.to_json()
-    with pytest.warns(UserWarning, match="the constructor of Report runs again"):
+    with pytest.raises(Mismatch, match="the constructor of Report runs again"):
         converter(Report).dump(report)
     assert report.frame.to_json() == before
 
@@ -544,10 +539,10 @@ class Direction:
         self.plain = [float(item / np.linalg.norm(self.plain)) for item in self.plain]
 
 
-def test_the_rounding_of_a_constructor_is_no_change(recwarn):
+def test_the_rounding_of_a_constructor_is_no_change():
     for vector in np.random.default_rng(1).random((20, 50)):
-        converter(Direction).dump(Direction(vector, vector.tolist()))
-    assert not recwarn
+        direction = Direction(vector, vector.tolist())
+        assert converter(Direction).dump(direction)["plain"] == direction.plain
 
 
 @dataclass
@@ -559,12 +554,12 @@ class Basket(pydantic.BaseModel):
     positions: list[Position]
 
 
-def test_a_field_that_is_not_sent_is_reported_inside_a_model():
+def test_a_field_without_init_arrives_inside_a_model():
     basket = Basket(positions=[Position()])
     converter(Basket).dump(basket)
     basket.positions[0].status = "paid"
-    with pytest.warns(UserWarning, match=r"Position\.status has init=False"):
-        converter(Basket).dump(basket)
+    found = converter(Basket)
+    assert found.load(found.dump(basket)).positions[0].status == "paid"
 
 
 def test_the_end_of_the_day_is_not_read_as_its_start() -> None:

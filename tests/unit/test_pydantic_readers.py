@@ -9,6 +9,7 @@ import pydantic
 import pytest
 import sqlmodel
 from pydantic import AliasChoices, AliasGenerator, AliasPath, BaseModel, Field
+from sqlalchemy.orm.exc import DetachedInstanceError
 from sqlmodel import Relationship, Session, SQLModel
 from typing_extensions import TypedDict
 
@@ -97,22 +98,28 @@ def test_a_new_row_can_be_stored_and_an_expired_one_is_sent_whole(session):
         arrival(Order, order)
 
 
-def test_a_row_that_the_sender_has_not_validated_arrives_validated():
-    with pytest.warns(UserWarning, match=r"Order\.count arrives validated, as int"):
-        assert arrival(Order, Order(id=1, count="12", due=DUE)).count == 12
+def test_a_row_that_the_sender_has_not_validated_is_refused_if_it_would_change():
+    with pytest.raises(Mismatch, match="count: '12' would arrive as 12; create the row with"):
+        arrival(Order, Order(id=1, count="12", due=DUE))
     with pytest.raises(Mismatch, match="count: Input should be a valid integer"):
         arrival(Order, Order(id=1, count="many", due=DUE))
 
 
-def test_related_rows_are_warned_of(session):
+def test_related_rows_never_arrive_as_none(session):
     assert arrival(Team, Team()).members == []
     team = Team(members=[Member()])
-    with pytest.warns(UserWarning, match=r"Team\.members is a relationship"):
+    with pytest.raises(Mismatch, match=r"Team\.members is a relationship"):
         arrival(Team, team)
+
     session.add(team)
     session.commit()
-    with pytest.warns(UserWarning, match=r"Team\.members is a relationship"):
-        arrival(Team, team)
+    arrived = arrival(Team, team)
+    with pytest.raises(DetachedInstanceError):
+        len(arrived.members)
+
+    session.expunge_all()
+    session.add(arrived)
+    assert len(arrived.members) == 1
 
 
 def test_a_table_behind_a_constructor_is_refused():

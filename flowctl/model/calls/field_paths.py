@@ -29,6 +29,7 @@ from flowctl.portable.formats.references import (
     KEY,
     MARK,
     Reference,
+    inline_json,
     is_reference,
     references_in,
     substitute,
@@ -338,8 +339,11 @@ def _index(step: str, length: int) -> int | None:
 
 def _in_reference(reference: dict[str, Any], steps: Steps) -> Scalar | StoredField | None:
     """Return a field that a reference contains, or its location if the stored value may have it."""
-    if not (is_reference(reference) and reference[KEY]):
+    if not is_reference(reference):
         return None
+    if not reference[KEY]:
+        content = inline_json(reference)
+        return _follow(msgspec.Raw(content), steps) if content else None
     if reference["type"] not in (("dict", "list") if steps else ("str",)):
         return None
     if reference["type"] == "list" and not _INDEX.fullmatch(steps[0]):

@@ -58,6 +58,6 @@ def check_size(value: Value) -> None:
 
 
 def unmarked_value(value: Value) -> Value:
-    """Return a value for readers without its models: JSON loses the marks of unset fields."""
+    """Return a value for readers without its models: JSON loses its marks."""
     body = without_marks(value.body) if value.content_type in (JSON, ARGUMENTS) else value.body
     return value if body is value.body else Value(body, value.content_type)

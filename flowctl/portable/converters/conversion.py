@@ -1,8 +1,8 @@
 """Compiles an annotation into a converter between Python values and plain JSON values.
 
-JSON carries no type names: the annotation alone decides what a value becomes, so no sender can make
-a receiver construct another class. pydantic, msgspec and numpy are used only if the annotation
-comes from them.
+The annotation decides what a value becomes. Where it allows several classes, a mark beside the JSON
+names the one that was sent (`type_marks.py`); a mark never yields a value that the annotation does
+not allow. pydantic, msgspec and numpy are used only if the annotation or the value comes from them.
 
     >>> from datetime import date
     >>> days = converter(dict[str, set[date]])
@@ -17,22 +17,20 @@ expected a date such as "2030-01-31", got int 31
 
 from __future__ import annotations
 
-import collections
-import enum
-import json
 import re
 import reprlib
 import types
 import typing
 from collections import abc
-from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from flowctl.portable.converters import library_types, record_types, unknown_fields
+from flowctl.portable.converters.collection_types import LISTS, MAPPINGS, items_of, members_of
+from flowctl.portable.converters.collection_types import tuple_of as tuple_of
 from flowctl.portable.converters.definitions import defined
-from flowctl.portable.converters.differences import differences
+from flowctl.portable.converters.exact_comparison import is_same
 from flowctl.portable.converters.scalar_types import (
     Converter,
     Mismatch,
@@ -40,29 +38,30 @@ from flowctl.portable.converters.scalar_types import (
     expected,
     scalar,
 )
+from flowctl.portable.converters.type_aliases import (
+    alias_value,
+    evaluated,
+    has_generic_model,
+    is_alias,
+)
+from flowctl.portable.converters.untyped_values import ANY as ANY
+from flowctl.portable.converters.untyped_values import format_of
 from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.failure_values import FAILURE_MARK, Failure, is_marked
-from flowctl.portable.formats.numpy_scalars import is_numpy_number
-from flowctl.portable.formats.sender_warnings import warn_sender
-from flowctl.portable.formats.unset_marks import UNSET, unmarked
+from flowctl.portable.formats.type_marks import (
+    NO_MARK,
+    UNSET,
+    Marked,
+    mark_in,
+    marked,
+)
+from flowctl.portable.formats.unset_marks import unmarked
 
-_LISTS: dict[Any, type] = {
-    **{cls: cls for cls in (list, tuple, set, frozenset, collections.deque)},
-    **dict.fromkeys((abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable), list),
-    **dict.fromkeys((abc.Set, abc.MutableSet), set),
-}
-"""The class that the receiver gets for each annotation of a collection."""
-_MAPPINGS: dict[Any, type] = {
-    **{cls: cls for cls in (*DICTS, collections.OrderedDict)},
-    **dict.fromkeys((abc.Mapping, abc.MutableMapping), dict),
-}
-"""The same for mappings."""
 UNIONS = (typing.Union, types.UnionType)
 _QUALIFIERS = frozenset({"Required", "NotRequired", "ReadOnly", "Final"})
 _EXACT = {bool: "bool", int: "int", float: "float", type(None): "None"}
 """The JSON values that stay what they are in a union that has their type."""
 _BINARY = re.compile(r"\bbyte(s|array)\b")
-_UNCHANGED = frozenset({str, int, bool, type(None)})
 
 
 def converter(annotation: Any) -> Converter:
@@ -89,17 +88,29 @@ class _Compiler:
         parts = typing.get_args(hint)
 
         if isinstance(hint, typing.TypeVar):
-            return variables.get(hint) or self.compile(hint.__bound__ or Any, {})
+            has_default = getattr(hint, "has_default", bool)()  # since Python 3.13
+            fallback = hint.__default__ if has_default else hint.__bound__ or Any
+            return variables.get(hint) or self.compile(fallback, variables)
         if isinstance(hint, typing.ForwardRef):  # left by the evaluation of a recursive alias
             name = hint.__forward_arg__
             raise Mismatch(f"the alias {name} contains itself; use `type {name} = ...`, or Any")
         if hasattr(hint, "__metadata__"):  # `Annotated`
-            return library_types.constrained(hint) or self.compile(hint.__origin__, variables)
+            constrained = library_types.constrained(hint, converter)
+            return constrained or self.compile(hint.__origin__, variables)
+        if is_alias(origin) and has_generic_model(origin.__value__):
+            # The library needs the arguments themselves, not their converters.
+            return self.compile(alias_value(hint), variables)
         # A `NewType` or a qualifier is converted as the type inside it.
         if hasattr(hint, "__supertype__") or getattr(origin, "_name", "") in _QUALIFIERS:
             return self.compile(parts[0] if parts else hint.__supertype__, variables)
         if getattr(origin, "_name", "") == "Literal":
             return self._known.setdefault((repr(parts), parts), _literal(parts))
+        return self._once(hint, variables)
+
+    def _once(self, hint: Any, variables: dict[Any, Converter]) -> Converter:
+        """Return the one converter of a class with its arguments."""
+        origin = typing.get_origin(hint) or hint
+        parts = typing.get_args(hint)
         if origin in (abc.Callable, typing.IO) or getattr(origin, "__name__", "") == "ndarray":
             parts = ()  # a function is refused by its name
 
@@ -111,9 +122,13 @@ class _Compiler:
             # A type that contains itself finds this stand-in while it is compiled.
             compiled_later: list[Converter] = []
             self._known[key] = _later(getattr(origin, "__name__", ""), compiled_later)
-            compiled_later.append(
-                _list(tuple, *compiled) if is_open else self._generic(hint, compiled)
-            )
+            try:
+                compiled_later.append(
+                    items_of(tuple, *compiled) if is_open else self._generic(hint, compiled)
+                )
+            except BaseException:
+                del self._known[key]
+                raise
             self._known[key] = compiled_later[0]
         return self._known[key]
 
@@ -123,10 +138,10 @@ class _Compiler:
             return union_of(parts)
         if origin is tuple and parts:
             return tuple_of(parts)
-        if origin in _LISTS:
-            return _list(_LISTS[origin], *(parts or [ANY]))
-        if origin in _MAPPINGS:
-            return _mapping(_MAPPINGS[origin], *(parts or [ANY, ANY]))
+        if origin in LISTS:
+            return items_of(origin, *(parts or [ANY]))
+        if origin in MAPPINGS:
+            return members_of(origin, *[*parts, ANY, ANY][:2])  # a `Counter` has one argument
         if origin in (Any, object) or getattr(origin, "_fields", ()) == ("result", "plugs"):
             # The result of a plain `Route` is converted by the other members of its union.
             return parts[0] if parts else ANY
@@ -137,16 +152,17 @@ class _Compiler:
             return of_scalar
         if cls is Failure:
             return FAILURE
-        if kind := _format_of(cls):
+        if kind := format_of(cls):
             return _unchanged(kind)
 
         name = getattr(cls, "__name__", repr(cls))
         variables = dict(zip(getattr(cls, "__parameters__", ()), parts, strict=False))
-        if type(cls).__name__ == "TypeAliasType":
-            inner = self.compile(cls.__value__, variables)
+        if is_alias(cls):
+            inner = self.compile(evaluated(cls), variables)
         else:
             compile_field = partial(self._field, cls, variables)
-            inner = library_types.model(cls, hint) or record_types.record(cls, compile_field)
+            of_library = library_types.model(cls, hint, converter)
+            inner = of_library or record_types.record(cls, compile_field)
 
         title = "_".join([name, *(part.name for part in parts)])
         return inner._replace(name=name, schema=defined(title, inner.schema))
@@ -155,7 +171,7 @@ class _Compiler:
         """Return the converter of a field, with the type variables of its declaring class."""
         for base in vars(cls).get("__orig_bases__", getattr(cls, "__bases__", ())):
             origin = typing.get_origin(base) or base
-            if _inherits(cls, origin, name):
+            if name and _inherits(cls, origin, name):
                 parts = [self.compile(part, variables) for part in typing.get_args(base)]
                 inherited = dict(zip(getattr(origin, "__parameters__", ()), parts, strict=False))
                 return self._field(origin, inherited, name, hint)
@@ -170,17 +186,11 @@ def _inherits(cls: Any, base: Any, name: str) -> bool:
     return field is not None and field is cls.__dataclass_fields__[name]
 
 
-def _format_of(cls: Any) -> str:
-    from flowctl.portable.formats.value_formats import type_name  # its imports take time
-
-    return type_name(cls)
-
-
 def _unchanged(kind: str) -> Converter:
     """Return the converter of arrays, tables or open files, which are sent in their own formats."""
 
     def check(value: Any) -> Any:
-        if _format_of(type(value)) != kind:
+        if format_of(type(value)) != kind:
             raise expected(kind, value)
         return value
 
@@ -197,219 +207,91 @@ def _later(name: str, compiled_later: list[Converter]) -> Converter:
     )
 
 
-def _plain(value: Any) -> Any:
-    """Return a value without an annotation, which must be one that arrives as it is."""
-    if type(value) in _UNCHANGED:
-        return value
-    if isinstance(value, DICTS):
-        return _OBJECT.dump(value)
-    if isinstance(value, (list, tuple)):
-        return _items(_plain, value)
-    for cls in (float, str, int):
-        if isinstance(value, cls) and not isinstance(value, enum.Enum):
-            return typing.cast("Converter", scalar(cls)).dump(value)
-    if is_numpy_number(value):
-        return _plain(value.item())
-    if _format_of(type(value)):
-        return value
-    raise Mismatch(f"{type(value).__name__} is not JSON, so it needs an annotation with its type")
-
-
-def _items(convert: Callable[[Any], Any], values: Any) -> list[Any]:
-    converted: list[Any] = []
-    try:
-        for value in values:
-            converted.append(convert(value))  # noqa: PERF401 - its length is the place of an error
-    except Mismatch as error:
-        raise error.inside(f"[{len(converted)}]") from None
-    return converted
-
-
-def _list(cls: type, item: Converter) -> Converter:
-    name = f"{cls.__name__}[{item.name}]"
-    is_set = cls in (set, frozenset)
-
-    def dump(value: Any) -> list[Any]:
-        if type(value) is not cls and not _has_items(value):
-            raise expected(name, value)
-        converted = _items(item.dump, value)
-        if is_set:
-            with suppress(TypeError):  # equal sets give equal JSON
-                return sorted(converted)
-        return converted
-
-    def load(value: Any) -> Any:
-        if type(value) is not list:
-            raise expected(name, value)
-        converted = _items(item.load, value)
-        try:
-            return converted if cls is list else cls(converted)
-        except TypeError as error:
-            raise Mismatch(f"expected {name}: {error}") from None
-
-    return Converter(name, dump, load, lambda defs: {"type": "array", "items": item.schema(defs)})
-
-
-def list_of(item: Converter) -> Converter:
-    """Return the converter of a list of such items."""
-    return _list(list, item)
-
-
-def _has_items(value: Any) -> bool:
-    """Return whether a value consists of what iterating it yields, unlike text, dict or table."""
-    is_single = isinstance(value, (str, bytes, bytearray, abc.Mapping)) or hasattr(value, "columns")
-    return isinstance(value, abc.Collection) and not is_single
-
-
-def tuple_of(parts: list[Converter]) -> Converter:
-    """Return the converter of a tuple with these items."""
-    name = f"tuple[{', '.join(part.name for part in parts)}]"
-    size = len(parts)
-
-    def convert(steps: list[Any], value: Any) -> list[Any]:
-        if not isinstance(value, (list, tuple)) or len(value) != size:
-            raise expected(name, value)
-        items: list[Any] = []
-        try:
-            # Not `_items`: the result of a deep composition would need too many frames.
-            for step, item in zip(steps, value, strict=False):
-                items.append(step(item))
-        except Mismatch as error:
-            raise error.inside(f"[{len(items)}]") from None
-        return items
-
-    def schema(definitions: dict[str, Any]) -> dict[str, Any]:
-        items = [part.schema(definitions) for part in parts]
-        return {"type": "array", "prefixItems": items, "minItems": size, "maxItems": size}
-
-    dumps = [part.dump for part in parts]
-    loads = [part.load for part in parts]
-    return Converter(name, lambda v: convert(dumps, v), lambda v: tuple(convert(loads, v)), schema)
-
-
-def _mapping(arriving: type, keys: Converter, values: Converter) -> Converter:
-    kind = "dict" if issubclass(arriving, dict) else arriving.__name__
-    name = f"{kind}[{keys.name}, {values.name}]"
-    dump_key = partial(_dump_key, keys)
-    load_key = partial(_load_key, keys)
-
-    def dump(value: Any) -> Any:
-        written = _members(name, value, dump_key, values.dump)
-        if len(written) != len(value):
-            raise Mismatch("two keys would become the same text; annotate one type for the keys")
-        if UNSET in written:
-            raise Mismatch(f'the key "{UNSET}" is reserved for flowctl, and would not arrive')
-        if type(value) not in (dict, arriving) and isinstance(value, dict):
-            warn_sender(
-                f"this {type(value).__name__} arrives as {arriving.__name__}; "
-                "convert it before you send it"
-            )
-        return written
-
-    def load(value: Any) -> Any:
-        if type(value) is dict and UNSET in value:
-            value = {key: item for key, item in value.items() if key != UNSET}
-        loaded = _members(name, value, load_key, values.load)
-        return loaded if arriving is dict else arriving(loaded)
-
-    return Converter(
-        name,
-        dump,
-        load,
-        lambda defs: {"type": "object", "additionalProperties": values.schema(defs)},
-    )
-
-
-def _members(
-    name: str, value: Any, by_key: Callable[[Any], Any], by_value: Callable[[Any], Any]
-) -> dict[Any, Any]:
-    if type(value) is not dict and not isinstance(value, abc.Mapping):
-        raise expected(name, value)
-    converted = {}
-    key = None
-    try:
-        for key, item in value.items():
-            converted[by_key(key)] = by_value(item)
-    except Mismatch as error:
-        raise error.inside(f"[{key!r}]") from None
-    return converted
-
-
-def _dump_key(keys: Converter, key: Any) -> Any:
-    text = keys.dump(key)
-    if type(text) is str:
-        return text
-    with suppress(TypeError):  # the content of a file
-        text = json.dumps(text)
-        if _load_key(keys, text) == key:
-            return text
-    raise Mismatch(f"the key {key!r} would become text; annotate the type of the keys")
-
-
-def _load_key(keys: Converter, text: str) -> Any:
-    try:
-        return keys.load(text)
-    except Mismatch:
-        with suppress(ValueError):
-            return keys.load(json.loads(text))
-        raise
-
-
 def _literal(values: tuple[Any, ...]) -> Converter:
     wire = [(value, converter(type(value)).dump(value)) for value in values]
     return choice(" | ".join(map(repr, values)), wire)
 
 
+def list_of(item: Converter) -> Converter:
+    """Return the converter of a list of such items."""
+    return items_of(list, item)
+
+
 def union_of(members: list[Converter]) -> Converter:
-    """Return the converter of a union.
+    """Return the converter of a union."""
+    union = _Union(members)
+    return Converter(union.name, union.dump, union.load, union.schema)
+
+
+class _Union:
+    """Converts the values of a union.
 
     The first member that accepts a JSON value reads it, which need not be the member that wrote it.
-    So `dump` also loads what it has written, and checks a value that another member would take.
-    A `Failure` has a mark, by which it precedes all members; without that, it is the last.
+    So `dump` also loads what it has written, and marks or refuses what another member would take.
+    A `Failure` has a key by which it precedes all members; without that key, it is the last.
     """
-    members = sorted(members, key=lambda member: member is ANY)
-    name = " | ".join(member.name for member in members)
-    members.sort(key=lambda member: member is FAILURE)
-    exact = {
-        cls: [member]
-        for cls, class_name in _EXACT.items()
-        for member in members
-        if member.name == class_name
-    }
-    others = [member for member in members if member.name != "None"] or members
-    classes = [member.name.partition("[")[0] for member in others]
-    # A value is written by the member for its own class, although a base class or a set would take
-    # it.
-    writers = {
-        class_name: [
-            member
-            for _, member in sorted(
-                zip(classes, others, strict=False), key=lambda c: c[0] != class_name
-            )
-        ]
-        for class_name in classes
-    }
 
-    def load(value: Any) -> Any:
-        candidates = _failure_readers(others, value) or exact.get(type(value), others)
-        if len(candidates) > 1 and unknown_fields.are_ignored():
-            candidates = _by_fit(candidates, value)
-        return _first(name, candidates, "load", value)[1]
+    def __init__(self, members: list[Converter]) -> None:
+        members = sorted(members, key=lambda member: member is ANY)
+        self.name = " | ".join(member.name for member in members)
+        self._members = sorted(members, key=lambda member: member is FAILURE)
+        self._exact = {
+            cls: [member]
+            for cls, class_name in _EXACT.items()
+            for member in self._members
+            if member.name == class_name
+        }
+        self._others = [one for one in self._members if one.name != "None"] or self._members
 
-    def dump(value: Any) -> Any:
-        candidates = exact.get(type(value)) or writers.get(type(value).__name__, others)
-        member, written = _first(name, candidates, "dump", value)
-        readers = _failure_readers(others, written) or exact.get(type(written), others)
-        if member is not readers[0]:
-            taker, taken = _first(name, readers, "load", written)
-            if taker is not member:
-                _check_substitute(member, taker, value, written, taken)
+        # A value is written by the member for its own class, although a base class or a set would
+        # take it.
+        self._writers = {
+            name: sorted(self._others, key=lambda member: _class_name(member) != name)
+            for name in map(_class_name, self._others)
+        }
+
+    def load(self, written: Any) -> Any:
+        readers = self._readers(written)
+        if len(readers) > 1 and unknown_fields.are_ignored():
+            readers = _by_fit(readers, written)
+        return _first(self.name, readers, "load", written)[1]
+
+    def dump(self, value: Any) -> Any:
+        cls = type(value)
+        writers = self._exact.get(cls) or self._writers.get(cls.__name__, self._others)
+        member, written = _first(self.name, writers, "dump", value)
+        readers = self._readers(written)
+        if member is readers[0]:
+            return written
+
+        taker, taken = _first(self.name, readers, "load", written)
+        if taker is member or (type(taken) is cls and is_same(value, taken)):
+            return written
+
+        _check_substitute(member, taker, value, written, taken)
+        written = marked(written, {"member": member.name})
+        if not is_same(member.load(written), self.load(written)):  # two members have one name
+            raise Mismatch(f"this {member.name} would arrive as {taker.name}; annotate only one")
         return written
 
-    def schema(definitions: dict[str, Any]) -> dict[str, Any]:
-        return {"anyOf": [member.schema(definitions) for member in members]}
+    def schema(self, definitions: dict[str, Any]) -> dict[str, Any]:
+        return {"anyOf": [member.schema(definitions) for member in self._members]}
 
-    return Converter(name, dump, load, schema)
+    def _readers(self, written: Any) -> list[Converter]:
+        if type(written) is Marked:
+            written, mark = written.value, written.mark
+        else:
+            mark = mark_in(written) if type(written) is dict and UNSET in written else NO_MARK
+
+        others = self._others
+        readers = _failure_readers(others, written) or self._exact.get(type(written), others)
+        if "member" in mark:
+            return [*(member for member in others if member.name == mark["member"]), *readers]
+        return readers
+
+
+def _class_name(member: Converter) -> str:
+    return member.name.partition("[")[0]
 
 
 def _failure_readers(members: list[Converter], value: Any) -> list[Converter]:
@@ -452,24 +334,18 @@ def _check_substitute(
 ) -> None:
     """Refuse a value that an earlier member of its union would read as something else.
 
-    The same JSON in another class passes with a warning, such as a `Path` for `str | Path`.
+    The same JSON in another class passes, such as a `Path` for `str | Path`; a mark decides then.
     """
-    if type(taken) is type(value) and not any(differences(value, taken)):
-        return
-
+    sent = unmarked(sent)
     if isinstance(taken, Failure):
         remedy = f'the key "{FAILURE_MARK}" is reserved for flowctl'
     elif type(sent) is dict and type(value) not in DICTS:
         remedy = 'give each a field such as kind: Literal["..."]'
     elif bool(_BINARY.search(member.name)) != bool(_BINARY.search(taker.name)):
         remedy = "bytes are sent as base64 text, so annotate only one of them"
-    elif taker.dump(taken) != sent:
+    elif unmarked(taker.dump(taken)) != sent:
         remedy = f"that changes it to {reprlib.repr(taken)}, so put {member.name} first"
     else:
-        warn_sender(
-            f"this {member.name} arrives as {taker.name}, whose JSON is the same; "
-            "annotate only one of them"
-        )
         return
 
     raise Mismatch(
@@ -480,16 +356,17 @@ def _check_substitute(
 def _dump_failure(value: Any) -> Any:
     if not isinstance(value, Failure):
         raise expected("Failure", value)
-    return {FAILURE_MARK: True, **_plain(value.description)}
+    return {FAILURE_MARK: True, **unmarked(ANY.dump(value.description))}
 
 
 def _load_failure(value: Any) -> Failure:
     """Return the failure in a marked value, or in the description of an error plug."""
+    value = unmarked(value)
     is_described = is_marked(value) or (type(value) is dict and "call_id" in value)
     if not (is_described and value.get("type") and _are_texts(value, "type", "message")):
         raise expected("Failure", value)
     failure = Failure(value["type"], value["message"])
-    failure.description.update(unmarked(value))
+    failure.description.update(value)
     failure.description.pop(FAILURE_MARK, None)
     return failure
 
@@ -504,6 +381,4 @@ def _failure_schema(_definitions: dict[str, Any]) -> dict[str, Any]:
     return {"title": "Failure", "type": "object", "properties": texts, "required": keys}
 
 
-ANY = Converter("Any", _plain, unmarked, lambda _: {})
 FAILURE = Converter("Failure", _dump_failure, _load_failure, _failure_schema)
-_OBJECT = _mapping(dict, ANY, ANY)

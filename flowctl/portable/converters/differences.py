@@ -1,13 +1,14 @@
 """Compares a value that is sent with what its receiver would construct.
 
 `sent` is the value of the sender, and `arrived` the result of loading its JSON in the same process.
-The converters refuse a difference, or warn of it. `is_table` means a class of SQLModel; the tables
+The converters name a difference that they refuse. `is_table` means a class of SQLModel; the tables
 of pandas, polars and Arrow are compared cell by cell.
 """
 
 from __future__ import annotations
 
 import collections
+import dataclasses
 import math
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
@@ -45,23 +46,31 @@ class Difference(NamedTuple):
         return self.is_default or self.is_in_table
 
 
-def _cached(function: Callable[[Any], _T]) -> Callable[[Any], _T]:
-    """Cache a fact about classes: pydantic is slow to find that an attribute is missing."""
+def cached(function: Callable[[Any], _T]) -> Callable[[Any], _T]:
+    """Cache a fact about classes; pydantic is slow to find that an attribute is missing."""
     return lru_cache(maxsize=1024)(function)
 
 
-@_cached
+@cached
 def model_fields(cls: type) -> dict[str, Any]:
     """Return the fields of a model of pydantic 2 or 1 by name; none for other classes."""
     fields = getattr(cls, "__fields__" if hasattr(cls, "__config__") else "model_fields", {})
     return fields if isinstance(fields, dict) else {}
 
 
-@_cached
+@cached
 def field_names(cls: type) -> tuple[str, ...]:
-    """Return the names of the fields of a dataclass, or of a model of pydantic or msgspec."""
-    declared = getattr(cls, "__dataclass_fields__", ()) or getattr(cls, "__struct_fields__", ())
-    return (*declared, *model_fields(cls))
+    """Return the names of the fields of a dataclass, or of a model such as one of pydantic."""
+    declared = [field.name for field in declared_fields(cls)]
+    return (*declared, *getattr(cls, "__struct_fields__", ()), *model_fields(cls))
+
+
+@cached
+def declared_fields(cls: type) -> tuple[Any, ...]:
+    """Return the fields of a dataclass or of a class of attrs; each has `name` and `init`."""
+    if dataclasses.is_dataclass(cls):
+        return dataclasses.fields(cls)
+    return tuple(getattr(cls, "__attrs_attrs__", ()))
 
 
 def fields_set(model: Any) -> set[str]:
@@ -131,12 +140,12 @@ def _may_ignore_fields(value: Any) -> bool:
     return has_parts and any(map(_may_ignore_fields, items))
 
 
-@_cached
+@cached
 def _has_parts(cls: type) -> bool:
     return issubclass(cls, _COLLECTIONS) or bool(field_names(cls))
 
 
-@_cached
+@cached
 def _has_own_equality(cls: type) -> bool:
     """Return whether a class with fields has a custom `==`, or compares only some fields."""
     if not field_names(cls):
@@ -147,16 +156,6 @@ def _has_own_equality(cls: type) -> bool:
     # The methods that `dataclass` generates have the file name `<string>`.
     is_written = hasattr(method, "__code__") and method.__code__.co_filename != "<string>"
     return is_written and not method.__module__.startswith("pydantic")
-
-
-def unequal_pairs(sent: Any, arrived: Any) -> Iterator[tuple[Any, Any]]:
-    """Yield two values unless they are equal, and then the same for their parts."""
-    if is_equal(sent, arrived):
-        return
-    yield sent, arrived
-    sent_parts, arrived_parts = (_parts(value) or {} for value in _paired(sent, arrived))
-    for step in sent_parts.keys() & arrived_parts.keys():
-        yield from unequal_pairs(sent_parts[step], arrived_parts[step])
 
 
 def objects(value: Any) -> Iterator[tuple[str, Any]]:
@@ -287,7 +286,7 @@ def _parts(value: Any) -> dict[str, Any] | None:
     names = field_names(type(value))
     if not names:
         return None
-    kept = [name for name in names if _is_sent(type(value), name)]
+    kept = [name for name in names if is_sent(type(value), name)]
     if is_table(type(value)):  # an attribute would query its database
         return {f".{name}": vars(value).get(name) for name in kept}
     parts = {f".{name}": getattr(value, name, None) for name in kept}
@@ -295,7 +294,8 @@ def _parts(value: Any) -> dict[str, Any] | None:
     return {**parts, **{f".{name}": item for name, item in extra.items()}}
 
 
-def _is_sent(cls: type, name: str) -> bool:
+def is_sent(cls: type, name: str) -> bool:
+    """Return whether a field is in the JSON of its class."""
     if field := model_fields(cls).get(name):
         return not getattr(getattr(field, "field_info", field), "exclude", False)
-    return getattr(getattr(cls, "__dataclass_fields__", {}).get(name), "init", True)
+    return all(field.init for field in declared_fields(cls) if field.name == name)

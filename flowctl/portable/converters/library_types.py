@@ -1,23 +1,20 @@
 """Converters of the types of pydantic and msgspec.
 
 The library writes and checks a value. `dump` then loads the JSON as the receiver will, and compares
-the `arrived` value with the `sent` one. A difference is refused, unless the declarations of the
-model cause it and a second trip would change nothing more. Such a difference causes a warning.
+the `arrived` value with the `sent` one. What differs is sent in a mark (`model_patches.py`), or
+refused.
 
 `table_rows.py` handles the objects of SQLModel classes with `table=True`.
 """
 
 from __future__ import annotations
 
-import dataclasses
 import json
 import math
-import re
 import reprlib
 import sys
 import typing
 from collections.abc import Callable
-from datetime import datetime
 from functools import lru_cache, partial
 from importlib import import_module
 from typing import Any, NamedTuple
@@ -26,21 +23,23 @@ from flowctl.portable.converters import table_rows, unset_fields
 from flowctl.portable.converters.definitions import merge_definitions
 from flowctl.portable.converters.differences import (
     Difference,
+    cached,
+    declared_fields,
     differences,
     field_names,
-    is_equal,
     objects,
-    unequal_pairs,
 )
-from flowctl.portable.converters.equal_changes import equal_changes, lost_of_time
-from flowctl.portable.converters.record_types import check_subclass, warn_of_unsent
-from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected, real_class
-from flowctl.portable.formats.dictionaries import DICTS
+from flowctl.portable.converters.exact_comparison import declared_class, is_same
+from flowctl.portable.converters.model_patches import Patches
+from flowctl.portable.converters.record_types import check_subclass, subclass_in, subclass_mark
+from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
 from flowctl.portable.formats.file_copies import FileCopy
-from flowctl.portable.formats.sender_warnings import warn_sender
-from flowctl.portable.formats.unset_marks import UNSET, unmarked
+from flowctl.portable.formats.frozen_time import read_frozen_time
+from flowctl.portable.formats.type_marks import NO_MARK, UNSET, Mark, Marked, mark_in, marked
+from flowctl.portable.formats.unset_marks import unmarked
 
-_JSON_TYPES = (dict, list, str, int, float, type(None))
+_Compile = Callable[[Any], Converter]
+"""Returns the converter of an annotation."""
 
 
 class _Codec(NamedTuple):
@@ -53,52 +52,133 @@ class _Codec(NamedTuple):
     """Returns the value that is to arrive."""
 
 
-def model(cls: Any, hint: Any) -> Converter | None:
+def model(cls: Any, hint: Any, compile_hint: _Compile) -> Converter | None:
     """Return the converter of a pydantic or msgspec class; `hint` has any type arguments."""
     packages = {base.__module__.partition(".")[0] for base in getattr(cls, "__mro__", ())}
     if packages & {"pydantic", "pydantic_core"} or hasattr(cls, "__pydantic_validator__"):
-        return _library(hint, _pydantic_1(cls) if hasattr(cls, "__config__") else _pydantic(hint))
-    return _library(hint, _msgspec(hint)) if "msgspec" in packages else None
+        codec = _pydantic_1(cls) if hasattr(cls, "__config__") else _pydantic(hint)
+    elif "msgspec" in packages:
+        codec = _msgspec(hint)
+    else:
+        return None
+    return _Library(hint, codec, compile_hint).converter()
 
 
-def constrained(hint: Any) -> Converter | None:
+def constrained(hint: Any, compile_hint: _Compile) -> Converter | None:
     """Return the converter of an `Annotated` type with constraints of pydantic or msgspec."""
     packages = {type(extra).__module__.partition(".")[0] for extra in hint.__metadata__}
     if "pydantic" in packages or ("annotated_types" in packages and "pydantic" in sys.modules):
-        is_version_2 = hasattr(import_module("pydantic"), "TypeAdapter")
-        return _library(hint, _pydantic(hint)) if is_version_2 else None
-    return _library(hint, _msgspec(hint)) if "msgspec" in packages else None
+        if not hasattr(import_module("pydantic"), "TypeAdapter"):  # version 1
+            return None
+        codec = _pydantic(hint)
+    elif "msgspec" in packages:
+        codec = _msgspec(hint)
+    else:
+        return None
+    return _Library(hint, codec, compile_hint).converter()
 
 
-def _library(hint: Any, codec: _Codec) -> Converter:
-    """Return a converter from a library's functions, translating its errors and definitions."""
-    name = getattr(getattr(hint, "__origin__", hint), "__name__", "value")
-    is_class = isinstance(hint, type) and typing.get_origin(hint) is None
+class _Library:
+    """Converts the values of one type with a library's functions, and translates its errors."""
 
-    def load(value: Any) -> Any:
-        return _run(codec.load, value)
+    def __init__(self, hint: Any, codec: _Codec, compile_hint: _Compile) -> None:
+        self._hint = hint
+        self._codec = codec
+        self._is_class = isinstance(hint, type) and typing.get_origin(hint) is None
+        self._patches = Patches(hint, compile_hint)
+        self._of_subclass = cached(compile_hint)
 
-    def dump(value: Any) -> Any:
-        if is_class and type(value) is not hint:
-            check_subclass(value, hint)
-        value = _run(codec.validate, value)
-        written = _run(codec.dump, value)
-        arrived = load(written)  # models can be constructed and changed without their checks
-        if changes := list(differences(value, arrived)):
-            _check_all(codec, changes, written, arrived)
-        for difference in (*changes, *equal_changes(value, arrived)):
-            _warn(name, difference)
-        for sent_part, arrived_part in unequal_pairs(value, arrived):
-            if dataclasses.is_dataclass(arrived_part):
-                warn_of_unsent(sent_part, arrived_part)
-        # The JSON of a row that was not validated would not fit the schema.
-        has_raw_rows = any(change.is_in_table for change in changes)
-        return _run(codec.dump, arrived) if has_raw_rows else written
+    def converter(self) -> Converter:
+        codec = self._codec
+        return Converter(
+            getattr(getattr(self._hint, "__origin__", self._hint), "__name__", "value"),
+            _without_file_copies(self._dump, codec),
+            self._load,
+            lambda definitions: merge_definitions(_schema(codec.schema), definitions),
+        )
 
-    dump_all = _without_file_copies(dump, codec)
-    return Converter(
-        name, dump_all, load, lambda defs: merge_definitions(_schema(codec.schema), defs)
-    )
+    def _dump(self, value: Any) -> Any:
+        cls = type(value)
+        if self._is_class and cls is not self._hint:
+            check_subclass(value, self._hint)
+            if declared_class(cls) is not declared_class(self._hint):
+                return marked(self._of_subclass(cls).dump(value), subclass_mark(cls, self._hint))
+
+        value = _run(self._codec.validate, value)
+        plain = _run(self._codec.dump, value)
+        written = marked(plain, self._patches.required_mark(value))
+        arrived = self._load(written)  # models can be constructed and changed without their checks
+        if is_same(value, arrived):
+            return written
+
+        changes = list(differences(value, arrived))
+        if changes:
+            self._refuse_repeated_changes(changes, written, arrived)
+
+        mark = self._patches.mark(value, arrived)
+        written = marked(plain, mark)
+        if "fields" in mark or "whole" in mark:
+            self._refuse_unpatched(value, written, mark)
+        return written
+
+    def _load(self, written: Any) -> Any:
+        if type(written) is Marked:
+            written, mark = written.value, written.mark
+        else:
+            mark = mark_in(written) if type(written) is dict else NO_MARK
+        if not mark:
+            return _run(self._codec.load, written)
+
+        if self._is_class and (cls := subclass_in(mark, self._hint)) is not self._hint:
+            return self._of_subclass(cls).load(Marked(written, mark))
+        value = _run(self._codec.load, self._patches.with_required(written, mark))
+        return self._patches.apply(value, mark, self._is_faithful)
+
+    def _is_faithful(self, patched: Any, unpatched: Any) -> bool:
+        """Return whether a patched value has the JSON of the one that the library has checked."""
+        try:
+            again = _run(self._codec.dump, patched)
+        except Mismatch:
+            return False
+        checked = self._codec.dump(unpatched)
+        if again == checked or unset_fields.content(again) == unset_fields.content(checked):
+            return True
+
+        # pydantic writes the fields of a dataclass with `init=False`, but does not read them.
+        fields = (field for _, part in objects(patched) for field in declared_fields(type(part)))
+        return not (all(field.init for field in fields) or any(differences(patched, unpatched)))
+
+    def _refuse_repeated_changes(
+        self, changes: list[Difference], written: Any, arrived: Any
+    ) -> None:
+        """Refuse the differences of a value if sending it again would change it further."""
+        again = _run(self._codec.dump, arrived)
+        is_stable = unmarked(again) == unmarked(written)
+        is_misnamed = any(_has_two_names(difference.field) for difference in changes)
+        if any(difference.is_unvalidated for difference in changes) and not is_misnamed:
+            # The receiver is the first to validate a default or a row, which may change it once.
+            reloaded = self._load(marked(again, self._patches.required_mark(arrived)))
+            is_stable = unmarked(_run(self._codec.dump, reloaded)) == unmarked(again)
+        for difference in changes:
+            _check(difference, is_stable=is_stable)
+
+    def _refuse_unpatched(self, value: Any, written: Any, mark: Mark) -> None:
+        """Refuse a value whose receiver would not accept the fields in its mark."""
+        arrived = self._load(written)
+        if is_same(value, arrived):
+            return
+
+        rest = {key: part for key, part in mark.items() if key not in ("fields", "whole")}
+        unpatched = self._load(Marked(unmarked(written), rest))
+        if not is_same(arrived, unpatched):
+            return  # it is patched, and parts of it are converted to their annotated types
+
+        path, sent, other, *_ = next(differences(value, arrived), ("", value, arrived))
+        raise Mismatch(
+            f"{reprlib.repr(sent)} would arrive as {reprlib.repr(other)}; "
+            "validate the model before you send it, as model_validate() does",
+            path,
+        )
 
 
 def _without_file_copies(dump: Callable[[Any], Any], codec: _Codec) -> Callable[[Any], Any]:
@@ -147,20 +227,8 @@ def _run(function: Callable[[Any], Any], value: Any) -> Any:
         raise _mismatch(error) from None
 
 
-def _check_all(codec: _Codec, changes: list[Difference], written: Any, arrived: Any) -> None:
-    """Refuse the differences of a value, unless sending it again would change nothing more."""
-    again = _run(codec.dump, arrived)
-    is_stable = unmarked(again) == unmarked(written)
-    is_misnamed = any(_has_two_names(difference.field) for difference in changes)
-    if any(difference.is_unvalidated for difference in changes) and not is_misnamed:
-        # The receiver is the first to validate a default or a row, which may change its JSON once.
-        is_stable = unmarked(_run(codec.dump, _run(codec.load, again))) == unmarked(again)
-    for difference in changes:
-        _check(difference, is_stable=is_stable)
-
-
 def _check(difference: Difference, *, is_stable: bool) -> None:
-    """Refuse a difference, unless the declarations of the model ask for it.
+    """Refuse a difference that a mark must not hide.
 
     A value `is_stable` if sending what has arrived would change nothing more.
     """
@@ -182,64 +250,16 @@ def _check(difference: Difference, *, is_stable: bool) -> None:
             f"would arrive as its default, because {reason}; give it one `alias` for both", path
         )
 
-    change = f"{reprlib.repr(sent)} would arrive as {reprlib.repr(arrived)}"
     if not is_stable:
         raise Mismatch(
-            f"{change}; validators run again, and must leave their result as it is", path
-        )
-    if isinstance(sent, DICTS) and isinstance(arrived, DICTS):
-        raise Mismatch(f"{change}; annotate the type of the keys", path)
-    if isinstance(arrived, _JSON_TYPES) and not _is_declared(difference):
-        raise Mismatch(f"{change}; annotate the field with its type", path)
-
-
-def _is_declared(difference: Difference) -> bool:
-    """Return whether the field names the sent type, or the one that its default becomes."""
-    annotation = getattr(difference.field, "annotation", None)
-    sent_type = type(difference.sent)
-    arrived_type = type(difference.arrived)
-    is_converted = difference.is_unvalidated and difference.arrived is not None
-    return (
-        sent_type is arrived_type
-        or _names(annotation, sent_type)
-        or (is_converted and _names(annotation, arrived_type))
-    )
-
-
-def _warn(name: str, difference: Difference) -> None:
-    place = name + re.sub(r"\[.*?\]", "[...]", difference.path)  # one warning for all items
-    sent_type = type(difference.sent).__name__
-    arrived_type = type(difference.arrived).__name__
-
-    if isinstance(difference.sent, datetime) and is_equal(difference.sent, difference.arrived):
-        warn_sender(f"{place}: {lost_of_time(difference.sent)}")
-    elif difference.is_in_table:
-        warn_sender(
-            f"{place} arrives validated, as {arrived_type}; create the row with model_validate()"
-        )
-    elif difference.is_default:
-        warn_sender(
-            f"{place}: its default arrives validated, as {arrived_type}; set `validate_default`"
-        )
-    elif sent_type == arrived_type:
-        warn_sender(f"{place} arrives changed by a serializer or validator of the model")
-    else:
-        warn_sender(
-            f"{place}: this {sent_type} arrives as {arrived_type}; "
-            "annotate it with its own type only"
+            f"{reprlib.repr(sent)} would arrive as {reprlib.repr(arrived)}; "
+            "validators run again, and must leave their result as it is",
+            path,
         )
 
 
 def _has_two_names(field: Any) -> bool:
     return getattr(field, "validation_alias", None) != getattr(field, "serialization_alias", None)
-
-
-def _names(annotation: Any, cls: type) -> bool:
-    """Return whether an annotation names a class or one of its bases, as a union member does."""
-    origin = typing.get_origin(annotation) or annotation
-    if origin not in (Any, object) and origin in cls.__mro__:
-        return True
-    return any(_names(part, cls) for part in typing.get_args(annotation))
 
 
 def _mismatch(error: Any) -> Mismatch:
@@ -281,6 +301,15 @@ def _pydantic_1(cls: Any) -> _Codec:
     return _with_unset_fields(lambda value: value.json(by_alias=True), cls.parse_raw, schema)
 
 
+def _without_mark(value: Any) -> Any:
+    if type(value) is not Marked:
+        raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+    return value.value
+
+
+_encode = json.JSONEncoder(default=_without_mark).encode
+
+
 def _with_unset_fields(
     write: Callable[[Any], Any], read: Callable[[str], Any], schema: Callable[[], Any]
 ) -> _Codec:
@@ -296,7 +325,7 @@ def _with_unset_fields(
         return written
 
     def load(written: Any) -> Any:
-        text = json.dumps(written)
+        text = _encode(written)
         if UNSET not in text:
             return read(text)
         try:
@@ -309,15 +338,9 @@ def _with_unset_fields(
     return _Codec(dump, load, schema)
 
 
-def _read_frozen_time(cls: type, value: Any) -> Any:
-    """Read a field whose annotation was evaluated while freezegun had replaced its class."""
-    real = real_class(cls)
-    return value if real is cls else import_module("msgspec").convert(value, real)
-
-
 def _msgspec(hint: Any) -> _Codec:
     library = import_module("msgspec.json")
-    decoder = library.Decoder(hint, dec_hook=_read_frozen_time)
+    decoder = library.Decoder(hint, dec_hook=read_frozen_time)
     return _Codec(
         lambda value: json.loads(library.encode(value)),
         lambda value: decoder.decode(json.dumps(unmarked(value))),

@@ -1,7 +1,8 @@
-"""Converters of classes with fields: dataclasses, named tuples and typed dicts.
+"""Converters of classes with fields: dataclasses, classes of attrs, named tuples and typed dicts.
 
 The receiver constructs a dataclass from its fields, so `__post_init__` runs a second time. The
-sender tries this first: it refuses a value that would change, and warns of parts that are not sent.
+sender tries this first: it refuses a field that would change, and sends in a mark what the
+constructor does not restore.
 """
 
 from __future__ import annotations
@@ -10,17 +11,32 @@ import dataclasses
 import json
 import reprlib
 import typing
-from collections.abc import Callable, Collection, Iterator, Mapping
-from functools import cached_property, partial
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from flowctl.portable.converters import unknown_fields
-from flowctl.portable.converters.differences import differences, field_names, is_changed
-from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
+from flowctl.portable.converters.differences import (
+    declared_fields,
+    field_names,
+    is_changed,
+    objects,
+)
+from flowctl.portable.converters.exact_comparison import MISSING, is_same, state_of
+from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected, missing_class
+from flowctl.portable.formats import subclasses
 from flowctl.portable.formats.dictionaries import DICTS
-from flowctl.portable.formats.function_signatures import signature_of
-from flowctl.portable.formats.sender_warnings import warn_sender
-from flowctl.portable.formats.unset_marks import UNSET
+from flowctl.portable.formats.type_marks import (
+    UNSET,
+    Mark,
+    Marked,
+    box,
+    join_members,
+    marked,
+    split,
+    unbox,
+)
 
 _CompileField = Callable[[str, Any], Converter]
 """Returns the converter of a field, given its name and its annotation."""
@@ -39,12 +55,9 @@ def hints(owner: Any, names: dict[str, Any] | None = None) -> dict[str, Any]:
 
 def record(cls: Any, compile_field: _CompileField) -> Converter:
     """Return the converter of a class with fields; raises `Mismatch` for other types."""
-    if dataclasses.is_dataclass(cls):
-        init_fields = [field for field in dataclasses.fields(cls) if field.init]
-        missing = dataclasses.MISSING
-        required = [
-            f.name for f in init_fields if f.default is missing and f.default_factory is missing
-        ]
+    if dataclasses.is_dataclass(cls) or hasattr(cls, "__attrs_attrs__"):
+        init_fields = [field for field in declared_fields(cls) if field.init]
+        required = [field.name for field in init_fields if not _has_default(field)]
         return _Record(
             cls, [field.name for field in init_fields], required, compile_field
         ).converter()
@@ -62,6 +75,22 @@ def record(cls: Any, compile_field: _CompileField) -> Converter:
         f"{getattr(cls, '__name__', cls)} cannot be sent as JSON; use a dataclass, "
         "a model of pydantic or msgspec, or send an ID or a path instead"
     )
+
+
+def _has_default(field: Any) -> bool:
+    if not isinstance(field, dataclasses.Field):
+        return repr(field.default) != "NOTHING"  # of attrs
+    return not (field.default is field.default_factory is dataclasses.MISSING)
+
+
+def _extra_items(cls: Any) -> Any:
+    """Return the type of the further keys that a TypedDict allows; `MISSING` if it allows none."""
+    hint = getattr(cls, "__extra_items__", MISSING)
+    if repr(hint).endswith("NoExtraItems"):
+        bases = (typing.get_origin(base) or base for base in getattr(cls, "__orig_bases__", ()))
+        inherited = (found for found in map(_extra_items, bases) if found is not MISSING)
+        return MISSING if getattr(cls, "__closed__", None) else next(inherited, MISSING)
+    return MISSING if getattr(hint, "_name", "") in ("Never", "NoReturn") else hint
 
 
 def check_names(given: Collection[str], known: Collection[str], needed: Any, word: str) -> None:
@@ -109,54 +138,174 @@ class _Record:
         self._is_dict = issubclass(cls, dict)
         self._may_change = _may_change(cls)
 
+        extra = _extra_items(cls)
+        self._extra = None if extra is MISSING else compile_field("", extra)
+        self._keywords = {
+            field.name: field.alias
+            for field in declared_fields(cls)
+            if getattr(field, "alias", field.name) != field.name
+        }
+        """The fields of attrs that have another name in the constructor."""
+
+        self._untyped = compile_field("", Any)
+        self._later_fields = {field.name: field for field in declared_fields(cls) if not field.init}
+        self._attributes: dict[str, Converter] = {}
+        for name in self._later_fields:
+            with suppress(Mismatch):  # such as a lock, which the constructor makes again
+                self._attributes[name] = compile_field(name, annotations.get(name, Any))
+
     def converter(self) -> Converter:
         return Converter(self._cls.__name__, self._dump, self._load, self._schema)
 
-    def _dump(self, value: Any) -> dict[str, Any]:
+    def _dump(self, value: Any) -> Any:
         cls = self._cls
         if self._is_dict:
-            return self._convert(value, self._dumps)
+            return self._convert(value, self._dumps, "dump")
         if type(value) is not cls:
             check_subclass(value, cls)
-        written = self._convert({name: getattr(value, name) for name in self._dumps}, self._dumps)
-        if self._may_change:
-            _check_construction(value, cls, written, self._read)
+
+        dumps = self._dumps
+        written = convert_each({name: getattr(value, name) for name in dumps}, dumps)
         if type(value) is not cls:
-            subclass = type(value).__name__
-            warn_sender(f"this {subclass} arrives as {cls.__name__}, which its annotation names")
-        return written
+            written = marked(written, subclass_mark(type(value), cls))
+        elif not self._may_change and len(getattr(value, "__dict__", ())) <= len(dumps):
+            return written
+        return marked(written, self._try(value, written)) if declared_fields(cls) else written
 
     def _load(self, values: Any) -> Any:
-        return _construct(self._cls, self._read(values))
+        if type(values) is dict and values.keys() == self._loads.keys():
+            return self._construct(self._cls, convert_each(values, self._loads))
+
+        mark = split(values)[1]
+        cls = self._cls if self._is_dict else subclass_in(mark, self._cls)
+        value = self._construct(cls, self._read(values))
+        for name, boxed in {**mark.get("computed", {}), **mark.get("attributes", {})}.items():
+            if self._may_set(name):
+                attribute = self._attributes.get(name, self._untyped).load(unbox(boxed))
+                with suppress(AttributeError):  # the mark is of another class; this one has slots
+                    object.__setattr__(value, name, attribute)
+        return value
+
+    def _may_set(self, name: str) -> bool:
+        """Return whether a mark may set an attribute: it must not hide a field or a method."""
+        if name in self._later_fields:
+            return True
+        of_class = getattr(self._cls, name, None)
+        return not (name in self._loads or name.startswith("__") or hasattr(of_class, "__get__"))
 
     def _read(self, values: Any) -> dict[str, Any]:
-        if isinstance(values, dict) and values.keys() != self._loads.keys():
-            values = {name: value for name, value in values.items() if name != UNSET}
+        values = split(values)[0]
+        if isinstance(values, dict) and not self._extra:
             values = unknown_fields.known_only(values, self._loads)
-        return self._convert(values, self._loads)
+        return self._convert(values, self._loads, "load")
 
-    def _convert(self, values: Any, steps: dict[str, Any]) -> dict[str, Any]:
+    def _convert(self, values: Any, steps: dict[str, Any], direction: str) -> dict[str, Any]:
         if not isinstance(values, DICTS):
             raise expected(f"an object with the fields of {self._cls.__name__}", values)
         if values.keys() != steps.keys():
+            if self._extra:
+                further = [key for key in values if type(key) is str and key != UNSET]
+                steps = {**dict.fromkeys(further, getattr(self._extra, direction)), **steps}
             check_names(values, steps, self._required, "field")
         return convert_each(values, steps)
 
+    def _construct(self, cls: Any, fields: dict[str, Any]) -> Any:
+        if self._keywords:
+            fields = {self._keywords.get(name, name): part for name, part in fields.items()}
+        try:
+            return cls(**fields)
+        except (TypeError, ValueError) as error:  # of its own checks
+            raise Mismatch(f"invalid {cls.__name__}: {error}") from None
+
+    def _try(self, value: Any, written: Any) -> Mark:
+        """Construct a value as its receiver will; return the mark for what it would then lack."""
+        try:
+            text = json.dumps(join_members({"value": written}))
+        except TypeError:
+            return self._try_with_copies(value, written)
+        return self._compare(value, lambda: unbox(json.loads(text)))
+
+    def _try_with_copies(self, value: Any, written: Any) -> Mark:
+        """Do the same for fields with arrays, tables or files."""
+        # It takes time to load.
+        from flowctl.portable.converters.trial_copies import NoCopy, TrialCopies
+
+        with TrialCopies() as copies:
+            try:
+                mark = self._compare(value, lambda: copies.copy(written))
+            except NoCopy as error:
+                raise Mismatch(
+                    f"the constructor of {self._cls.__name__} runs again where it arrives, and "
+                    f"cannot be tried here ({error.__cause__}); send a FileCopy, or the content"
+                ) from None
+            if copies.changed_files():
+                raise Mismatch(f"a file would arrive with another content; {self._runs_again}")
+        return mark
+
+    def _compare(self, value: Any, received: Callable[[], Any]) -> Mark:
+        """Do the work of `_try`; `received` returns a new copy of the JSON."""
+        arrived = self._load(received())
+        state = state_of(arrived)
+        mark: Mark = {}
+        for name, sent in state_of(value).items():
+            part = state.get(name, MISSING)
+            if name not in self._dumps:
+                self._add_attribute(mark, name, sent, part)
+            elif is_changed(sent, part) and is_changed(self._read(received())[name], part):
+                change = f"{reprlib.repr(sent)} would arrive as {reprlib.repr(part)}"
+                raise Mismatch(f"{change}; {self._runs_again}", f".{name}")
+        return mark
+
+    def _add_attribute(self, mark: Mark, name: str, sent: Any, arrived: Any) -> None:
+        """Add a field with `init=False` or another attribute to a mark, or refuse it."""
+        field = self._later_fields.get(name)
+        is_restored = is_same(sent, arrived)
+        if is_restored and not field:
+            return
+
+        is_ignored = field and not getattr(field, "compare", getattr(field, "eq", True))
+        if is_ignored and any(field_names(type(part)) for _, part in objects(sent)):
+            return  # it may refer back to its owner
+
+        try:
+            # A restored field is sent too: the constructor may read the clock or the host.
+            boxed = box(self._attributes.get(name, self._untyped).dump(sent))
+        except TypeError:
+            if is_restored or is_ignored or not is_changed(sent, arrived):
+                return
+            raise Mismatch(
+                f"{reprlib.repr(sent)} is not an argument of the constructor, and cannot be sent "
+                "beside it; make it one, or use a cached_property",
+                f".{name}",
+            ) from None
+        mark.setdefault("computed" if is_restored else "attributes", {})[name] = boxed
+
+    @property
+    def _runs_again(self) -> str:
+        name = self._cls.__name__
+        return f"the constructor of {name} runs again, and must leave its result as it is"
+
     def _schema(self, definitions: dict[str, Any]) -> dict[str, Any]:
         properties = {name: part.schema(definitions) for name, part in self._parts.items()}
-        return {"title": self._cls.__name__, **object_schema(properties, self._required)}
+        schema = {"title": self._cls.__name__, **object_schema(properties, self._required)}
+        if self._extra:
+            schema["additionalProperties"] = self._extra.schema(definitions)
+        return schema
 
 
 def convert_each(values: Mapping[str, Any], steps: Any) -> dict[str, Any]:
     """Return the values of an object, each converted by its function in `steps`."""
-    converted = {}
+    converted: dict[str, Any] = {}
     name = ""
+    has_marks = False
     try:
         for name, value in values.items():
-            converted[name] = steps[name](value)
+            part = converted[name] = steps[name](value)
+            if type(part) is Marked:
+                has_marks = True
     except Mismatch as error:
         raise error.inside(f".{name}") from None
-    return converted
+    return join_members(converted) if has_marks else converted
 
 
 def object_schema(properties: dict[str, Any], required: list[str]) -> dict[str, Any]:
@@ -175,7 +324,7 @@ def check_subclass(value: Any, cls: Any) -> None:
     known = field_names(cls)
     if lost := [name for name in field_names(type(value)) if name not in known]:
         # Models ignore unknown fields, so the base class would take the JSON of both.
-        union = f"{base} | {subclass}" if dataclasses.is_dataclass(cls) else f"{subclass} | {base}"
+        union = f"{base} | {subclass}" if declared_fields(cls) else f"{subclass} | {base}"
         raise Mismatch(
             f'{subclass} would arrive as {base}, without "{lost[0]}"; annotate it as {union}'
         )
@@ -190,113 +339,31 @@ def check_subclass(value: Any, cls: Any) -> None:
             )
 
 
+def subclass_mark(cls: type, declared: type) -> Mark:
+    """Return the mark of an instance of a subclass that `check_subclass` has accepted."""
+    if name := subclasses.name_of(cls):
+        return {"class": name}
+    raise Mismatch(
+        f"this {cls.__name__} would arrive as {declared.__name__}; "
+        "define the class at the top level of a module"
+    )
+
+
+def subclass_in(mark: Mark, declared: Any) -> Any:
+    """Return the class to construct for a mark: the declared one, or a subclass of it."""
+    if "class" not in mark or "type" in mark:  # the latter is a subclass of `dict`
+        return declared
+    cls = subclasses.find(mark["class"])
+    if cls is None:
+        raise missing_class(mark["class"])
+    return cls if issubclass(cls, declared) else declared
+
+
 def _may_change(cls: Any) -> bool:
-    """Return whether a dataclass may differ from one that is constructed of its fields."""
+    """Return whether a value may differ from one that is constructed of its fields."""
     if not dataclasses.is_dataclass(cls):
-        return False
+        return hasattr(cls, "__attrs_attrs__")
     code = getattr(cls.__init__, "__code__", None)  # type: ignore[misc]
     is_generated = code is not None and code.co_filename == "<string>"
     has_own_code = hasattr(cls, "__post_init__") or not is_generated
     return has_own_code or not all(field.init for field in dataclasses.fields(cls))
-
-
-def _check_construction(
-    value: Any, cls: Any, written: dict[str, Any], read: Callable[[Any], dict[str, Any]]
-) -> None:
-    """Construct a dataclass as its receiver will; refuse a changed field, warn of a lost one."""
-    try:
-        text = json.dumps(written)
-    except TypeError:
-        _try_with_copies(value, cls, written, read)
-        return
-    arrived = _construct(cls, read(json.loads(text)))
-    for name in _changed_fields(value, arrived, lambda: read(json.loads(text))):
-        sent_text, arrived_text = (
-            reprlib.repr(getattr(one, name, None)) for one in (value, arrived)
-        )
-        raise Mismatch(
-            f"{sent_text} would arrive as {arrived_text}; {_runs_again(cls)}", f".{name}"
-        )
-    warn_of_unsent(value, arrived)
-
-
-def _try_with_copies(
-    value: Any, cls: Any, written: dict[str, Any], read: Callable[[Any], dict[str, Any]]
-) -> None:
-    """Do the same for fields with arrays, tables or files.
-
-    Their comparison is approximate, so it only warns.
-    """
-    from flowctl.portable.converters.trial_copies import NoCopy, TrialCopies  # takes time to load
-
-    with TrialCopies() as copies:
-        try:
-            arrived = _construct(cls, read(copies.copy(written)))
-            changed = list(_changed_fields(value, arrived, lambda: read(copies.copy(written))))
-        except NoCopy as error:
-            warn_sender(
-                f"the constructor of {cls.__name__} runs again where it arrives, and cannot be "
-                f"tried here ({error.__cause__}); send a FileCopy, or the content of the file"
-            )
-            return
-        for name in changed:
-            warn_sender(f"{cls.__name__}.{name} arrives with another value; {_runs_again(cls)}")
-        if copies.changed_files():
-            warn_sender(f"a file arrives with another content; {_runs_again(cls)}")
-        warn_of_unsent(value, arrived)
-
-
-def _changed_fields(value: Any, arrived: Any, given: Callable[[], dict[str, Any]]) -> Iterator[str]:
-    """Yield the fields that the constructor has changed; `given` returns what it got."""
-    for field in dataclasses.fields(arrived):
-        arrived_field = getattr(arrived, field.name, None)
-        differs = field.init and is_changed(getattr(value, field.name, None), arrived_field)
-        if differs and is_changed(given()[field.name], arrived_field):
-            yield field.name
-
-
-def _runs_again(cls: Any) -> str:
-    return f"the constructor of {cls.__name__} runs again, and must leave its result as it is"
-
-
-def _warn_of_field(cls: Any, name: str) -> None:
-    warn_sender(
-        f"{cls.__name__}.{name} has init=False, so it is not sent and arrives with "
-        "another value; remove init=False, or add compare=False if that is intended"
-    )
-
-
-def warn_of_unsent(value: Any, arrived: Any) -> None:
-    """Warn of the parts of a dataclass that are not sent, and arrive with another value."""
-    for field in dataclasses.fields(arrived):
-        if field.init or not field.compare:
-            continue
-        if any(differences(getattr(value, field.name, None), getattr(arrived, field.name, None))):
-            _warn_of_field(type(arrived), field.name)
-    _warn_of_attributes(value, arrived)
-
-
-def _warn_of_attributes(value: Any, arrived: Any) -> None:
-    """Warn of differing attributes that are no fields.
-
-    Private ones count if an `InitVar` may set them.
-    """
-    cls = type(arrived)
-    fields = {field.name for field in dataclasses.fields(cls)}
-    for name, attribute in getattr(value, "__dict__", {}).items():
-        if name in fields or isinstance(getattr(cls, name, None), cached_property):
-            continue
-        if name.startswith("_") and signature_of(cls).parameters.keys() <= fields:
-            continue
-        if any(differences(attribute, getattr(arrived, name, None))):
-            warn_sender(
-                f"{cls.__name__}.{name} is not a field, so it is not sent and arrives with another "
-                "value; make it a field, or the InitVar from which it is computed"
-            )
-
-
-def _construct(cls: Any, fields: dict[str, Any]) -> Any:
-    try:
-        return cls(**fields)
-    except (TypeError, ValueError) as error:  # of its own checks
-        raise Mismatch(f"invalid {cls.__name__}: {error}") from None

@@ -11,13 +11,16 @@ import reprlib
 import sys
 from collections.abc import Callable
 from datetime import date, datetime, time, timedelta
+from functools import partial
 from pathlib import Path, PurePath
 from typing import Any, NamedTuple
 
-from flowctl.portable.converters.equal_changes import lost_of_time
+from flowctl.portable.converters.time_zones import in_zone, zone_mark
+from flowctl.portable.formats import subclasses
 from flowctl.portable.formats.file_copies import FileCopy, is_file_of_call
+from flowctl.portable.formats.frozen_time import real_class
 from flowctl.portable.formats.numpy_scalars import is_numpy
-from flowctl.portable.formats.sender_warnings import warn_sender
+from flowctl.portable.formats.type_marks import Mark, Marked, marked
 
 _NUMBER = r"(?:(\d+(?:\.\d+)?){})?"
 _DURATION = "(-?)P(?=.)" + "{}{}(?:T(?=.){}{}{})?".format(*map(_NUMBER.format, "WDHMS"))
@@ -53,12 +56,50 @@ class Converter(NamedTuple):
     """From JSON values to Python."""
     schema: Callable[[dict[str, Any]], dict[str, Any]]
     """Returns the JSON Schema, and adds what that refers to to the given `$defs`."""
+    unchanged: frozenset[type] = frozenset()
+    """The classes whose values both directions return as they are; collections skip them."""
 
 
 def expected(name: str, value: object) -> Mismatch:
     """Return the error for a value that is not what `name` describes."""
+    value = _bare(value)
     shown = "None" if value is None else f"{type(value).__name__} {reprlib.repr(value)}"
     return Mismatch(f"expected {name}, got {shown}")
+
+
+def missing_class(name: str) -> Mismatch:
+    """Return the error for a value whose class the receiver has not imported."""
+    module, _, cls = name.partition(":")
+    return Mismatch(f"the value is a {cls}, which is unknown here; import the module {module}")
+
+
+def _bare(value: Any) -> Any:
+    return value.value if type(value) is Marked else value
+
+
+def _with_class(plain: Any, value: Any) -> Any:
+    """Return the JSON of an instance of a subclass.
+
+    If the class cannot be sent, the value is converted to the annotated type.
+    """
+    # A time of pandas or pendulum has attributes, which its constructor sets again.
+    name = (
+        subclasses.name_for(value)
+        if isinstance(value, type(plain))
+        else subclasses.name_of(type(value))
+    )
+    return marked(plain, {"class": name}) if name else plain
+
+
+def as_subclass(plain: Any, mark: Mark) -> Any:
+    """Return a text or number as the subclass of its mark; as it is if this process lacks that."""
+    cls = subclasses.find(mark.get("class", ""))
+    if cls is None or cls is bool or not issubclass(cls, type(plain)):
+        return plain
+    try:
+        return subclasses.instance(cls, type(plain), plain)
+    except (TypeError, ValueError):  # an enum of other code
+        raise expected(cls.__name__, plain) from None
 
 
 def scalar(cls: type) -> Converter | None:
@@ -77,17 +118,13 @@ def scalar(cls: type) -> Converter | None:
     return _decimal(cls) if place == ("decimal", "Decimal") else None
 
 
-def real_class(cls: type) -> type:
-    """Return the class that freezegun has replaced; an annotation may be evaluated meanwhile."""
-    return cls.__bases__[0] if cls.__module__ == "freezegun.api" else cls
-
-
 def choice(name: str, wire: list[tuple[Any, Any]]) -> Converter:
     """Return the converter of a fixed set of values; `wire` has each with its JSON value."""
     known = [written for _, written in wire]
 
     def pick(pairs: list[tuple[Any, Any]]) -> Callable[[Any], Any]:
         def convert(value: Any) -> Any:
+            value = _bare(value)
             for given, converted in pairs:
                 if type(value) is type(given) and value == given:
                     return converted
@@ -127,7 +164,7 @@ def _numpy(cls: Any) -> Converter | None:
     def load(value: Any) -> Any:
         try:
             with numpy.errstate(over="raise"):
-                return numpy.array(inner.load(value)).astype(object).astype(widest)[()]
+                return numpy.array(inner.load(_bare(value))).astype(object).astype(widest)[()]
         except ArithmeticError:
             raise expected(f"a value that fits in {cls.__name__}", value) from None
 
@@ -143,7 +180,7 @@ def _wrapped(cls: Any, inner: Converter, unwrap: Callable[[Any], Any]) -> Conver
 
     def load(value: Any) -> Any:
         try:
-            return cls(inner.load(value))
+            return cls(inner.load(_bare(value)))
         except ValueError:
             raise expected(cls.__name__, value) from None
 
@@ -172,6 +209,7 @@ def _text(
         return write(value)
 
     def load(value: Any) -> Any:
+        value = _bare(value)
         try:
             if type(value) is str or type(value) in reads:
                 return read(value)
@@ -212,13 +250,7 @@ def _file_copy(cls: type) -> Converter:
 
 def _decimal(cls: type) -> Converter:
     def read(value: Any) -> Any:
-        number = cls(str(value))
-        if type(value) is float and len(number.normalize().as_tuple().digits) > sys.float_info.dig:
-            warn_sender(
-                f"a number with more than {sys.float_info.dig} digits may have been rounded before "
-                'it became a Decimal; send it as text, such as "19.99"'
-            )
-        return number
+        return cls(str(value))
 
     form = 'a decimal number such as "19.99"'
     schema = {"format": "decimal", "examples": ["19.99"]}
@@ -233,19 +265,60 @@ def _iso(cls: Any, example: str, format_: str) -> Converter:
             raise ValueError(text)
         return cls.fromisoformat(text)
 
-    def write(value: Any) -> Any:
-        if cls is time and value.tzinfo is not None and value.utcoffset() is None:
-            raise Mismatch(
-                f"a time has no offset in {value.tzinfo}, so it would arrive without its zone; "
-                "send a datetime, or the name of the zone as another value"
-            )
-        _refuse_nanoseconds(value)
-        if cls is real_class(datetime) and (warning := lost_of_time(value)):
-            warn_sender(warning)
-        return value.isoformat()
+    def load(value: Any) -> Any:
+        moment = as_text.load(value)
+        return _marked_time(moment, value.mark) if type(value) is Marked else moment
 
     form = f'a {cls.__name__} such as "{example}"'
-    return _text(cls, write, read, form, {"format": format_})
+    as_text = _text(cls, partial(_write_time, cls), read, form, {"format": format_})
+    return as_text._replace(load=load)
+
+
+def _write_time(cls: type, value: Any) -> Any:
+    text = value.isoformat()
+    if type(value) is not cls and real_class(type(value)) is not cls:
+        _refuse_nanoseconds(value)
+        text = _with_class(text, value)
+    try:
+        return marked(text, zone_mark(value)) if hasattr(value, "tzinfo") else text
+    except ValueError as error:
+        raise Mismatch(str(error)) from None
+
+
+def _marked_time(moment: Any, mark: Mark) -> Any:
+    try:
+        return _as_time_class(in_zone(moment, mark) if hasattr(moment, "tzinfo") else moment, mark)
+    except ValueError as error:
+        raise Mismatch(str(error)) from None
+
+
+def _as_time_class(moment: Any, mark: Mark) -> Any:
+    """Return a time as the subclass of its mark, such as a `Timestamp` of pandas."""
+    cls = subclasses.find(mark.get("class", ""))
+    if cls is None or not issubclass(cls, real_class(type(moment))):
+        return moment
+    if cls.__module__.startswith("pandas"):
+        return cls(moment)
+    if isinstance(moment, timedelta):
+        return cls(days=moment.days, seconds=moment.seconds, microseconds=moment.microseconds)
+
+    names = ("year", "month", "day", "hour", "minute", "second", "microsecond", "tzinfo", "fold")
+    return cls(**{name: getattr(moment, name) for name in names if hasattr(moment, name)})
+
+
+def _duration() -> Converter:
+    def write(value: Any) -> Any:
+        text = _write_duration(value)
+        return text if type(value) is timedelta else _with_class(text, value)
+
+    def load(value: Any) -> Any:
+        span = as_text.load(value)
+        return _as_time_class(span, value.mark) if type(value) is Marked else span
+
+    form = 'seconds, or a duration such as "PT1H30M"'
+    schema = {"format": "duration"}
+    as_text = _text(timedelta, write, _read_duration, form, schema, reads=(int, float))
+    return as_text._replace(load=load)
 
 
 def _refuse_nanoseconds(value: Any) -> None:
@@ -307,17 +380,29 @@ def _bool(value: Any) -> bool:
     raise expected("bool", value)
 
 
-def _int(value: Any) -> int:
+def _int(value: Any) -> Any:
     if type(value) is int:
         return value
     if isinstance(value, numbers.Integral) and not isinstance(value, bool):
-        return int(value)
+        return _with_class(int(value), value) if int in type(value).__mro__ else int(value)
     raise expected("int", value)
 
 
-def _load_int(value: Any) -> int:
+def _load_int(value: Any) -> Any:
     """Accept `3.0` as well, which JSON does not distinguish from `3`."""
-    return int(value) if type(value) is float and value.is_integer() else _int(value)
+    if type(value) is int:
+        return value
+    if type(value) is Marked:
+        return as_subclass(_load_int(value.value), value.mark)
+    return int(value) if type(value) is float and value.is_integer() else _bare(_int(value))
+
+
+def _load_float(value: Any) -> Any:
+    if type(value) is float and math.isfinite(value):
+        return value
+    if type(value) is Marked:
+        return as_subclass(_float(value.value), value.mark)
+    return _float(value)
 
 
 def _float(value: Any) -> float:
@@ -331,38 +416,43 @@ def _float(value: Any) -> float:
     raise expected("a finite number", value)
 
 
-def _exact_float(value: Any) -> float:
+def _exact_float(value: Any) -> Any:
+    if type(value) is float and math.isfinite(value):
+        return value
     number = _float(value)
     if number != value:
         raise Mismatch(f"{value!r} would arrive as {number!r}; convert it with float()")
-    return number
+    return _with_class(number, value) if isinstance(value, float) else number
 
 
-def _str(value: Any) -> str:
+def _str(value: Any) -> Any:
     if type(value) is str:
         return value
     if isinstance(value, str):
-        return str.__str__(value)  # `str` of an enum is its name
+        return _with_class(str.__str__(value), value)  # `str` of an enum is its name
     raise expected("str", value)
+
+
+def _load_str(value: Any) -> Any:
+    if type(value) is str:
+        return value
+    if type(value) is Marked:
+        return as_subclass(_load_str(value.value), value.mark)
+    return _bare(_str(value))
 
 
 _PLAIN: dict[type, Converter] = {
     type(None): Converter("None", _none, _none, lambda _: {"type": "null"}),
-    bool: Converter("bool", _bool, _bool, lambda _: {"type": "boolean"}),
-    int: Converter("int", _int, _load_int, lambda _: {"type": "integer"}),
-    float: Converter("float", _exact_float, _float, lambda _: {"type": "number"}),
-    str: Converter("str", _str, _str, lambda _: {"type": "string"}),
+    bool: Converter(
+        "bool", _bool, lambda value: _bool(_bare(value)), lambda _: {"type": "boolean"}
+    ),
+    int: Converter("int", _int, _load_int, lambda _: {"type": "integer"}, frozenset({int})),
+    float: Converter("float", _exact_float, _load_float, lambda _: {"type": "number"}),
+    str: Converter("str", _str, _load_str, lambda _: {"type": "string"}, frozenset({str})),
     bytes: _bytes(bytes),
     bytearray: _bytes(bytearray),
     real_class(datetime): _iso(real_class(datetime), "2030-01-31T12:00:00+01:00", "date-time"),
     real_class(date): _iso(real_class(date), "2030-01-31", "date"),
     time: _iso(time, "12:00:00", "time"),
-    timedelta: _text(
-        timedelta,
-        _write_duration,
-        _read_duration,
-        'seconds, or a duration such as "PT1H30M"',
-        {"format": "duration"},
-        reads=(int, float),
-    ),
+    timedelta: _duration(),
 }

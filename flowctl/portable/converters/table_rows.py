@@ -5,9 +5,8 @@ Their constructor validates nothing, and SQLAlchemy loads their fields.
 
 from __future__ import annotations
 
+from importlib import import_module
 from typing import Any
-
-from flowctl.portable.formats.sender_warnings import warn_sender
 
 
 def is_table(cls: Any) -> bool:
@@ -36,16 +35,36 @@ def row_of(cls: Any, validated: Any) -> Any:
 def prepare(row: Any) -> None:
     """Load the fields that a commit has expired, which pydantic would omit.
 
-    Warn of related rows.
+    Raises:
+        ValueError: it has related rows that the receiver cannot load.
     """
     cls = type(row)
     for name in cls.model_fields:
         getattr(row, name, None)
-    is_stored = vars(row)["_sa_instance_state"].has_identity
+
     for name in cls.__sqlmodel_relationships__:
-        # A relationship that is not loaded may have rows, if this row is in its database.
-        if vars(row).get(name, is_stored):
-            warn_sender(
-                f"{cls.__name__}.{name} is a relationship, so it is not sent and arrives empty; "
-                "send the ID and load the row in the task, or send a model without table=True"
+        if vars(row).get(name) and not _is_stored(row):
+            raise ValueError(
+                f"{cls.__name__}.{name} is a relationship of a row that is not stored, and would "
+                "arrive empty; commit the row first, or send a model without table=True"
             )
+
+
+def has_unsent_rows(value: Any) -> bool:
+    """Return whether a value is a stored row that may have related rows."""
+    if not (is_table(type(value)) and _is_stored(value)):
+        return False
+    # A relationship that is not loaded may have rows.
+    return any(vars(value).get(name, True) for name in value.__sqlmodel_relationships__)
+
+
+def detach(row: Any) -> None:
+    """Make a new object stand for its stored row.
+
+    Its relationships are then not empty: a session loads them, and without one they raise an error.
+    """
+    import_module("sqlalchemy.orm").make_transient_to_detached(row)
+
+
+def _is_stored(row: Any) -> bool:
+    return bool(vars(row)["_sa_instance_state"].has_identity)

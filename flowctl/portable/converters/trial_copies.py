@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from flowctl.portable.formats.type_marks import Marked
 from flowctl.portable.formats.value_formats import FORMATS, type_name
 
 _SCALARS = (str, int, float, bool, type(None))
@@ -31,6 +32,8 @@ class TrialCopies(ExitStack):
         """Return converted values that share nothing with the given ones; raises `NoCopy`."""
         if type(written) in _SCALARS:
             return written
+        if type(written) is Marked:
+            return Marked(self.copy(written.value), written.mark)
         if type(written) is dict:
             return {key: self.copy(item) for key, item in written.items()}
         if type(written) is list:

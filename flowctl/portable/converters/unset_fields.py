@@ -9,32 +9,36 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from flowctl.portable.converters.differences import SEQUENCES, field_names, fields_set, model_fields
+from flowctl.portable.converters.differences import (
+    SEQUENCES,
+    cached,
+    field_names,
+    fields_set,
+    model_fields,
+)
 from flowctl.portable.formats.dictionaries import DICTS
-from flowctl.portable.formats.unset_marks import UNSET
+from flowctl.portable.formats.type_marks import UNSET, Marked, unset_keys
 
 
 def add_marks(value: Any, written: Any) -> None:
     """Add a mark to the JSON object of each model in a value that has unset fields."""
     for model, members in _models(value, written):
         given = fields_set(model)
-        keys = [
-            _key(name, field)
-            for name, field in model_fields(type(model)).items()
-            if name not in given
-        ]
-        unset = [key for key in keys if key in members]
+        keys = _keys(type(model))
+        unset = [key for name, key in keys.items() if name not in given and key in members]
         if unset:
             members[UNSET] = unset
 
 
 def without_unset_nulls(written: Any) -> Any:
     """Return JSON values without marks, and without the unset fields that are null."""
+    if type(written) is Marked:
+        written = written.value
     if type(written) is list:
         return [without_unset_nulls(item) for item in written]
     if type(written) is not dict:
         return written
-    unset = _unset(written)
+    unset = unset_keys(written)
     return {
         key: without_unset_nulls(item)
         for key, item in written.items()
@@ -45,23 +49,20 @@ def without_unset_nulls(written: Any) -> Any:
 def restore(value: Any, written: Any) -> None:
     """Make the fields unset that the JSON of a value marks."""
     for model, members in _models(value, written):
-        unset = _unset(members)
-        for name, field in model_fields(type(model)).items():
-            key = _key(name, field)
+        unset = unset_keys(members)
+        fields = model_fields(type(model))
+        for name, key in _keys(type(model)).items():
             if key not in unset:
                 continue
             fields_set(model).discard(name)
-            if members.get(key) is None and field.default is None:
+            if members.get(key) is None and fields[name].default is None:
                 vars(model)[name] = None  # at the sender, no validator has seen the default
-
-
-def _unset(members: dict[str, Any]) -> list[Any]:
-    mark = members.get(UNSET)
-    return mark if type(mark) is list else []
 
 
 def _models(value: Any, written: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
     """Yield each model in a value with its JSON object, the inner ones first."""
+    if type(written) is Marked:
+        written = written.value
     if type(written) not in (dict, list):
         return
     if "root" in model_fields(type(value)) and getattr(value, "__pydantic_root_model__", False):
@@ -88,9 +89,18 @@ def _pairs(value: Any, written: Any) -> list[tuple[Any, Any]]:
             if len(value) == len(written)
             else []
         )
-    fields = model_fields(type(value))
-    keys = {name: _key(name, fields.get(name)) for name in field_names(type(value))}
-    return [(getattr(value, name, None), written.get(key)) for name, key in keys.items()]
+    return [
+        (getattr(value, name, None), part)
+        for name, key in _keys(type(value)).items()
+        if type(part := written.get(key)) in (dict, list, Marked)
+    ]
+
+
+@cached
+def _keys(cls: type) -> dict[str, str]:
+    """Return the key in JSON of each field of a class."""
+    fields = model_fields(cls)
+    return {name: _key(name, fields.get(name)) for name in field_names(cls)}
 
 
 def _pairs_of_set(value: Iterable[Any], written: list[Any]) -> list[tuple[Any, Any]]:
@@ -99,22 +109,22 @@ def _pairs_of_set(value: Iterable[Any], written: list[Any]) -> list[tuple[Any, A
     They are paired by content, because each process has another order.
     """
     models = {
-        _content(model.model_dump(mode="json", by_alias=True)): model
+        content(model.model_dump(mode="json", by_alias=True)): model
         for model in value
         if hasattr(model, "model_dump")
     }
-    pairs = ((models.get(_content(item)), item) for item in written) if models else ()
+    pairs = ((models.get(content(item)), item) for item in written) if models else ()
     return [(model, item) for model, item in pairs if model is not None]
 
 
-def _content(written: Any) -> str:
-    """Return a text that is equal for equal JSON values, apart from marks and nulls."""
+def content(written: Any) -> str:
+    """Return a text that is equal for equal JSON values, apart from marks, nulls and order."""
     if type(written) is list:
-        return repr(sorted(map(_content, written)))
+        return repr(sorted(map(content, written)))
     if type(written) is not dict:
         return repr(written)
     members = ((key, item) for key, item in written.items() if key != UNSET and item is not None)
-    return repr(sorted((key, _content(item)) for key, item in members))
+    return repr(sorted((key, content(item)) for key, item in members))
 
 
 def _key(name: str, field: Any) -> str:

@@ -16,11 +16,12 @@ from importlib import import_module
 from typing import Any
 from uuid import UUID
 
-from flowctl.portable.formats.sender_warnings import warn_sender
+from flowctl.portable.formats import subclasses
 
 pd, np = (import_module(name) for name in ("pandas", "numpy"))
 
 _JSON_SCALARS = (type(None), bool, int, float, str)
+_FACTORIES = {cls.__name__: cls for cls in (bool, int, float, str, list, set, dict)}
 
 
 def tag(cell: Any) -> Any:
@@ -32,10 +33,8 @@ def tag(cell: Any) -> Any:
         return [tag(item) for item in cell]
     if cls is dict and all(type(key) is str and key[:1] != "$" for key in cell):
         return {key: tag(item) for key, item in cell.items()}
-    name = _name_of(cell)
-    if name:
-        return {f"${name}": tag(_FORMS[name][0](cell))}
-    return tag(_equal_value(cell))
+    name = _name_of(cell) or "subclass"
+    return {f"${name}": tag(_FORMS[name][0](cell))}
 
 
 def untag(data: Any) -> Any:
@@ -61,14 +60,30 @@ def _name_of(cell: Any) -> str:
     return _NAMES.get(type(cell), "")
 
 
-def _equal_value(cell: Any) -> Any:
-    """Return the built-in value that an instance of a subclass, such as `defaultdict`, equals."""
-    for cls in (str, int, float, list, dict):
-        if isinstance(cell, cls):
-            warn_sender(f"a {type(cell).__name__} in a table arrives as {cls.__name__}")
-            convert: Any = str.__str__ if cls is str else cls  # `str` of an enum is its name
-            return convert(cell)
+def _write_subclass(cell: Any) -> list[Any]:
+    """Return the class of an instance of a subclass, such as a `StrEnum`, and its plain value."""
+    for base in (str, int, float, list, dict):
+        if isinstance(cell, base) and (name := subclasses.name_for(cell)):
+            convert: Any = str.__str__ if base is str else base  # `str` of an enum is its name
+            return [name, convert(cell)]
     raise ValueError(f"a value of the type {type(cell).__name__} would need pickle")
+
+
+def _read_subclass(parts: list[Any]) -> Any:
+    name, plain = parts
+    cls = subclasses.find(name)
+    if cls and issubclass(cls, type(plain)):
+        return subclasses.instance(cls, type(plain), plain)
+    if type(plain) in _JSON_SCALARS:
+        return plain
+    raise ValueError(f"a cell has the class {name}, which is unknown here; import its module")
+
+
+def _write_defaultdict(cell: Any) -> list[Any]:
+    name = getattr(cell.default_factory, "__name__", "")
+    if _FACTORIES.get(name) is not cell.default_factory:
+        raise ValueError("the factory of a defaultdict would need pickle")
+    return [name, dict(cell)]
 
 
 def _pairs(mapping: Any) -> list[list[Any]]:
@@ -166,6 +181,7 @@ _NAMES: dict[type, str] = {
     **{cls: cls.__name__ for cls in (tuple, set, frozenset, dict, bytes, complex, Decimal, UUID)},
     **{cls: cls.__name__ for cls in (dt.date, dt.timedelta, pd.Period, pd.Interval)},
     **{cls: cls.__name__ for cls in (type(pd.NA), type(pd.NaT), collections.OrderedDict)},
+    collections.defaultdict: "defaultdict",
     dt.datetime: "zoned datetime",
     dt.time: "zoned time",
     pd.Timestamp: "zoned Timestamp",
@@ -191,6 +207,11 @@ _FORMS: dict[str, tuple[Callable[[Any], Any], Callable[[Any], Any]]] = {
     "Timedelta with unit": (lambda d: d.to_timedelta64(), pd.Timedelta),
     "shaped ndarray": (_write_array, _read_array),
     "numpy": (lambda n: _write_array(np.asarray(n)), lambda parts: _read_array(parts)[()]),
+    "subclass": (_write_subclass, _read_subclass),
+    "defaultdict": (
+        _write_defaultdict,
+        lambda parts: collections.defaultdict(_FACTORIES.get(parts[0]), parts[1]),
+    ),
     "dtype": (_write_dtype, _read_dtype),
     "extension": (_write_extension, _read_extension),
     "categorical": (_write_categorical, _read_categorical),

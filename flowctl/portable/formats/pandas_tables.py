@@ -24,7 +24,6 @@ from itertools import chain
 from typing import Any
 
 from flowctl.portable.formats.pandas_cells import tag, untag
-from flowctl.portable.formats.sender_warnings import warn_sender
 
 pd, np, pa = (import_module(name) for name in ("pandas", "numpy", "pyarrow"))
 
@@ -126,22 +125,35 @@ def _describe(index: Any) -> _Note:
         "names": tag(list(index.names)),
         "range": _range(index) if isinstance(index, pd.RangeIndex) else None,
         "multi": isinstance(index, pd.MultiIndex),
-        "freq": _frequency(index),
+        **_frequency(index),
     }
 
 
-def _frequency(index: Any) -> str | None:
-    """Return the name of an index's frequency; warn if it omits a part, such as holidays."""
+def _frequency(index: Any) -> _Note:
+    """Return the name of an index's frequency, or its parts if the name omits some, as holidays."""
     if isinstance(index, pd.PeriodIndex) or getattr(index, "freq", None) is None:
-        return None
+        return {"freq": None}
     with suppress(ValueError):
         if pd.tseries.frequencies.to_offset(index.freqstr) == index.freq:
-            return str(index.freqstr)
-    warn_sender(
-        f"an index arrives without its frequency {index.freq!r}; set `index.freq = None`, "
-        "and set the frequency again where it arrives"
+            return {"freq": str(index.freqstr)}
+
+    offset = index.freq
+    options = {name: part for name, part in offset.kwds.items() if name != "calendar"}
+    with suppress(TypeError, ValueError):
+        written = tag([type(offset).__name__, offset.n, offset.normalize, options])
+        if _offset(written) == offset:
+            return {"freq": None, "offset": written}
+    raise ValueError(
+        f"the frequency {offset!r} of an index cannot be sent; set `index.freq = None`"
     )
-    return None
+
+
+def _offset(written: Any) -> Any:
+    name, count, normalize, options = untag(written)
+    cls = getattr(pd.offsets, name, None)
+    if not (isinstance(cls, type) and issubclass(cls, pd.offsets.BaseOffset)):
+        raise ValueError(f"unknown frequency {name}")
+    return cls(count, normalize, **options)
 
 
 def _index(levels: list[Any], note: _Note) -> Any:
@@ -154,6 +166,8 @@ def _index(levels: list[Any], note: _Note) -> Any:
     if note["freq"]:
         with suppress(ValueError):  # earlier releases named frequencies without their holidays
             index = type(index)(index, freq=note["freq"])
+    if note.get("offset"):
+        index = type(index)(index, freq=_offset(note["offset"]))
     index.names = untag(note["names"])
     return index
 

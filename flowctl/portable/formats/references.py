@@ -4,12 +4,16 @@
 names a stored value. A small one has an empty ID, and its bytes as base64 in `data`. As references
 are JSON, joins, canvases, arguments and failures contain them like any other value.
 
+A small reference of the type `json` is an *envelope*: it exists only to take the mark of a value
+that is not an object (`type_marks.py`).
+
 A reference to a chunk of a stored list has `items`: the index of its first item, and that after its
 last.
 """
 
 from __future__ import annotations
 
+import binascii
 import json
 import os
 import re
@@ -26,7 +30,7 @@ SIGN = ord("$")
 LARGE = 1 << 20
 """Bytes of a value above which it is stored, and its message has only a reference."""
 HAS_MARKS = "has_marks"
-"""A key of the reference to stored JSON with marks of unset fields."""
+"""A key of the reference to stored JSON with marks."""
 
 Reference = dict[str, Any]
 _ID = r"[0-9a-f]{32}"
@@ -53,6 +57,26 @@ def json_reference(value_id: str, body: bytes, length: int | None = None) -> Ref
         reference["shape"] = [length]
     if UNSET_MARK in body:
         reference[HAS_MARKS] = True
+    return _with_inside(reference, body)
+
+
+def inline_reference(body: bytes) -> Reference:
+    """Return a reference that contains JSON; `without_marks` relies on the order of its keys."""
+    data = binascii.b2a_base64(body, newline=False).decode()
+    return _with_inside({KEY: "", "type": "json", "size": len(body), "data": data}, body)
+
+
+def inline_json(reference: Reference) -> bytes | None:
+    """Return the JSON that a reference of `inline_reference` contains; None for other ones."""
+    if reference[KEY] or reference["type"] != "json":
+        return None
+    try:
+        return binascii.a2b_base64(reference["data"])
+    except ValueError:
+        return None
+
+
+def _with_inside(reference: Reference, body: bytes) -> Reference:
     # The message must also name the stored values that the JSON refers to, for `ids_in`.
     if inside := [{KEY: other} for other in ids_in(body)]:
         reference["inside"] = inside

@@ -16,6 +16,7 @@ from typing import IO, Any
 
 from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.file_copies import FileCopy, LaterFileCopy, fingerprint
+from flowctl.portable.formats.type_marks import Marked
 from flowctl.portable.formats.value_formats import FORMATS, open_source, type_name
 
 _SCALARS = (str, int, float, bool, bytes, type(None))
@@ -76,6 +77,8 @@ def snapshot(value: Any) -> Any:
         return {key: snapshot(item) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
         return [snapshot(item) for item in value]
+    if type(value) is Marked:
+        return Marked(snapshot(value.value), value.mark)
     return _kept_object(value)
 
 

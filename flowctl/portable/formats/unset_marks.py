@@ -1,25 +1,35 @@
-"""The member by which the JSON of a pydantic model names the fields that were never set.
+"""Removes marks from JSON, for all readers but converters.
 
-The JSON has all fields, for paths, schemas and readers without the model. Only a receiver that
-constructs a model needs the mark; `without_marks` removes it for all others.
+The member `UNSET` of an object lists the fields of a pydantic model that were never set, and the
+mark of the types that JSON lacks (`type_marks.py`). The JSON beside it is complete, for paths,
+schemas and people.
 
     >>> without_marks(b'{"name":"Ann","email":null,"$flowctl_unset":["email"]}')
     b'{"name":"Ann","email":null}'
+    >>> without_marks(b'{"$flowctl":"","type":"json","size":5,"data":"WzEsMl0="}')
+    b'[1,2]'
 """
 
 from __future__ import annotations
 
+import binascii
 import re
 from typing import Any
 
 from flowctl.portable.formats.masked_originals import without_originals
+from flowctl.portable.formats.type_marks import UNSET as UNSET
+from flowctl.portable.formats.type_marks import Marked
 
-UNSET = "$flowctl_unset"
-"""Its value is a list of the keys of the unset fields."""
 UNSET_MARK = b'"$flowctl_unset"'
-_MEMBER = rb'"\$flowctl_unset"\s*:\s*\[(?:"(?:[^"\\]|\\.)*"|[,\s])*\]'
+_MEMBER = rb'"\$flowctl_unset"\s*:\s*\[(?:"(?:[^"\\]++|\\.)*+"|[,\s])*+\]'
 _WITH_COMMA = rb",\s*%b|(?<=\{)\s*%b\s*," % (_MEMBER, _MEMBER)
 """The member with the comma before it, or with the one after it if it is first in its object."""
+_ENVELOPE = (
+    rb'\{"\$flowctl": ?"", ?"type": ?"json", ?"size": ?\d+, ?"data": ?"([\w+/=]*)"'
+    rb'(?:, ?"inside": ?\[[^\]]*\])?\}'
+)
+"""The reference that carries a marked value outside of any object, once its mark is removed."""
+_WITH_PARTS = frozenset({dict, list, Marked})
 
 
 def without_marks(body: bytes) -> bytes:
@@ -27,28 +37,47 @@ def without_marks(body: bytes) -> bytes:
     if b"$" not in body:
         return body
     body = without_originals(body)
-    return re.sub(_WITH_COMMA, b"", body) if UNSET_MARK in body else body
+    if UNSET_MARK in body:
+        body = re.sub(_WITH_COMMA, b"", body)
+    return re.sub(_ENVELOPE, _content, body) if b'"json"' in body else body
+
+
+def _content(envelope: re.Match[bytes]) -> bytes:
+    import json  # few values have an envelope
+
+    try:
+        content = binascii.a2b_base64(envelope[1])
+        json.loads(content)  # other text could change the JSON around it
+    except (ValueError, RecursionError):
+        return envelope[0]
+    return without_marks(content)
 
 
 def unmarked(value: Any) -> Any:
     """Return JSON values without marks; the same object if they have none."""
-    return _unmarked_copy(value) if _has_mark(value) else value
+    return _unmarked_copy(value) if has_marks(value) else value
 
 
-def _has_mark(value: Any) -> bool:
+def has_marks(value: Any) -> bool:
+    """Return whether JSON values have a mark at any depth."""
     waiting = [value]
-    while waiting:
-        item = waiting.pop()
-        if type(item) is dict:
+    for item in waiting:
+        cls = type(item)
+        if cls is dict:
             if UNSET in item:
                 return True
-            waiting.extend(item.values())
-        elif type(item) is list:
-            waiting.extend(item)
+            waiting += item.values()
+        elif cls is list:
+            if len(item) < 8 or not _WITH_PARTS.isdisjoint(map(type, item)):
+                waiting += item
+        elif cls is Marked:
+            return True
     return False
 
 
 def _unmarked_copy(value: Any) -> Any:
+    if type(value) is Marked:
+        value = value.value
     if type(value) is dict:
         return {key: _unmarked_copy(item) for key, item in value.items() if key != UNSET}
     return [_unmarked_copy(item) for item in value] if type(value) is list else value

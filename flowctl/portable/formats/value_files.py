@@ -1,7 +1,7 @@
 """Python values as JSON with references, and the files that these refer to.
 
 `references.py` describes a reference, and `value_formats.py` the files of values that are not JSON.
-`unset_marks.py` handles the key that lists unset fields of pydantic models.
+`type_marks.py` describes the marks that only converters read.
 """
 
 from __future__ import annotations
@@ -28,12 +28,14 @@ from flowctl.portable.formats.references import (
     LARGE,
     MARK,
     Reference,
+    inline_reference,
     json_reference,
     new_value_id,
     substitute,
 )
 from flowctl.portable.formats.snapshots import Snapshot
 from flowctl.portable.formats.system import share_read_only
+from flowctl.portable.formats.type_marks import UNSET, Marked, chunk_mark, mark_in, marked
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.formats.value_formats import FORMATS, Source, type_name
 
@@ -84,10 +86,13 @@ class ValueWriter:
             stored = {key: self._shrink(value[key], large[key], depth + 1) for key in large}
             return {**value, **stored}
 
+        return self._store(body, len(value))
+
+    def _store(self, body: bytes, length: int) -> Reference:
         value_id, file = self._create()
         with file:
             file.write(body)
-        return json_reference(value_id, body, len(value))
+        return json_reference(value_id, body, length)
 
     def separate_members(self, value: Any, body: bytes, depth: int = 0) -> dict[Any, bytes]:
         """Return the JSON of the members of a large value to store; none if it is stored whole."""
@@ -95,6 +100,7 @@ class ValueWriter:
             return {}
 
         large = {key: text for key, text in self._members(value).items() if len(text) > SMALL}
+        large.pop(UNSET, None)  # readers remove it only as a list
         rest = len(body) - sum(map(len, large.values()))
 
         # What stays may take a quarter of `LARGE`, divided by 16 for each level of nesting.
@@ -112,8 +118,24 @@ class ValueWriter:
         if is_numpy_number(value):
             return value.item()
         if id(value) not in self._parts:
-            self._parts[id(value)] = self._write(value)
+            write = self._envelope if type(value) is Marked else self._write
+            self._parts[id(value)] = write(value)
         return self._parts[id(value)]
+
+    def _envelope(self, part: Marked) -> Reference:
+        """Return a reference to the JSON of a value, as the object that takes its mark."""
+        body = self._encode(part.value).encode()
+        if len(body) <= LARGE // 2 or not self._folder:
+            reference = inline_reference(body)
+        else:
+            reference = self._store(body, len(part.value))
+
+        envelope: Reference = marked(reference, part.mark)
+        mark = self._encode(envelope[UNSET]).encode()
+        if len(mark) > LARGE // 4 and self._folder:
+            envelope = self._store(body, len(part.value)) if not reference[KEY] else reference
+            envelope[UNSET] = self._store(mark, 1)
+        return envelope
 
     def _write(self, value: Any) -> Reference:
         kind = _require_format(value)
@@ -147,6 +169,8 @@ class ValueWriter:
 
 def placeholder(value: Any) -> Any:
     """Return a JSON value in place of one that `ValueWriter` can write; else raise TypeError."""
+    if type(value) is Marked:
+        return value.value
     return value.item() if is_numpy_number(value) else _require_format(value)
 
 
@@ -185,7 +209,7 @@ class ValueReader:
         self._files: list[Any] = []
 
     def load(self, body: bytes, *, keeps_marks: bool = False) -> Any:
-        """Return the value of a JSON text; for a converter, it `keeps_marks` of unset fields.
+        """Return the value of a JSON text; for a converter, it `keeps_marks`.
 
         Raises:
             ValueError: it is damaged, or the library of a value is not installed.
@@ -195,7 +219,11 @@ class ValueReader:
         def replace(reference: Reference) -> Any:
             if reference["type"] in FORMATS:
                 return self._value(reference)
-            return parse(self._json(reference))
+            value = parse(self._json(reference))
+            mark = mark_in(reference) if keeps_marks else None
+            if mark and "items" in reference:
+                mark = chunk_mark(mark, *reference["items"])
+            return Marked(value, mark) if mark else value
 
         def parse(text: bytes) -> Any:
             text = with_originals(text)

@@ -26,7 +26,6 @@ from flowctl.portable.formats.file_copies import (
     fingerprint,
     is_file_of_call,
 )
-from flowctl.portable.formats.sender_warnings import warn_sender
 
 _Facts = dict[str, Any]
 Source = str | bytes
@@ -34,6 +33,8 @@ Source = str | bytes
 _BLOCK = 1 << 20
 _LONGEST_DTYPE = 9800
 """numpy reads headers of up to 10,000 bytes, with the shape."""
+_VIEWS = ("recarray", "matrix")
+"""The subclasses of an array that have nothing but its data."""
 _BYTES, _ARROW = "application/octet-stream", "application/vnd.apache.arrow.file"
 _used_up: weakref.WeakSet[Any] = weakref.WeakSet()
 """The open files whose content was sent, and which could not return to their position."""
@@ -104,10 +105,9 @@ def _write_path(path: Path, file: IO[bytes]) -> _Facts:
         )
 
     if not isinstance(path, FileCopy) and not is_file_of_call(path):
-        warn_sender(
-            "a Path that no annotation describes sends a copy of its file, and changes to the copy "
-            "are lost. Write flowctl.FileCopy(path) for a copy, or str(path) for the name; a task "
-            "can also be annotated with FileCopy or Path"
+        raise ValueError(
+            "a Path can mean a name or the content of a file; write str(path) for the name, or "
+            "flowctl.FileCopy(path) for a copy"
         )
 
     with path.open("rb") as content:
@@ -128,7 +128,7 @@ def _read_path(source: Source, facts: _Facts, new_folder: Callable[[], str]) -> 
 
 def _write_open(value: Any, file: IO[bytes]) -> _Facts:
     if value.closed:
-        raise ValueError("the file is closed; return it while it is open, or return its Path")
+        raise ValueError("the file is closed; return it while it is open, or return a FileCopy")
 
     is_text = isinstance(value.read(0), str)
     position = _position(value)
@@ -174,10 +174,10 @@ def _read_open(source: Source, facts: _Facts, _: Any) -> Any:
     return io.TextIOWrapper(file, "utf-8", newline="") if facts.get("text") else file
 
 
-def _warn_of_subclass(value: Any, cls: type) -> None:
+def _refuse_subclass(value: Any, cls: type) -> None:
     if type(value) is not cls:
-        warn_sender(
-            f"this {type(value).__name__} arrives as a plain {cls.__name__}; convert it to one"
+        raise ValueError(
+            f"this {type(value).__name__} would arrive as a plain {cls.__name__}; convert it to one"
         )
 
 
@@ -189,18 +189,22 @@ def _write_array(array: Any, file: IO[bytes]) -> _Facts:
     if array.dtype.names and len(repr(array.dtype.descr).encode()) > _LONGEST_DTYPE:
         raise ValueError("numpy does not read an array with so many fields; send a table")
     numpy = import_module("numpy")
-    if not isinstance(array, numpy.memmap):
-        _warn_of_subclass(array, numpy.ndarray)
+    view = next((name for name in _VIEWS if type(array) is getattr(numpy, name, None)), "")
+    if not (view or isinstance(array, numpy.memmap)):
+        _refuse_subclass(array, numpy.ndarray)
     numpy.lib.format.write_array(file, numpy.asarray(array), allow_pickle=False)
-    return {"shape": list(array.shape), "dtype": str(array.dtype)[:60]}
+    facts = {"shape": list(array.shape), "dtype": str(array.dtype)[:60]}
+    return {**facts, "view": view} if view else facts
 
 
-def _read_array(source: Source, *_: Any) -> Any:
+def _read_array(source: Source, facts: _Facts, _: Any) -> Any:
     numpy = import_module("numpy")
     if isinstance(source, bytes):
-        return numpy.load(io.BytesIO(source), allow_pickle=False)
-    # Copy-on-write: nothing is copied, and changes stay in this process.
-    return numpy.asarray(numpy.load(source, mmap_mode="c", allow_pickle=False))
+        array = numpy.load(io.BytesIO(source), allow_pickle=False)
+    else:
+        # Copy-on-write: nothing is copied, and changes stay in this process.
+        array = numpy.asarray(numpy.load(source, mmap_mode="c", allow_pickle=False))
+    return array.view(getattr(numpy, facts["view"])) if facts.get("view") in _VIEWS else array
 
 
 def _write_arrow(table: Any, file: IO[bytes]) -> _Facts:
@@ -229,7 +233,7 @@ def _write_table(table: Any, file: IO[bytes]) -> _Facts:
 def _write_pandas(frame: Any, file: IO[bytes]) -> _Facts:
     from flowctl.portable.formats.pandas_tables import to_table
 
-    _warn_of_subclass(frame, import_module("pandas").DataFrame)
+    _refuse_subclass(frame, import_module("pandas").DataFrame)
     return {**_write_table(to_table(frame), file), "shape": list(frame.shape)}
 
 
@@ -240,6 +244,7 @@ def _read_pandas(source: Source, *_: Any) -> Any:
 
 
 def _write_pandas_series(series: Any, file: IO[bytes]) -> _Facts:
+    _refuse_subclass(series, import_module("pandas").Series)
     label = "values" if series.name is None else series.name
     frame = series.to_frame(0)
     frame.columns = import_module("pandas").Index([label], dtype=object, tupleize_cols=False)

@@ -30,6 +30,7 @@ from flowctl.portable.converters.record_types import check_names, convert_each
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.formats.function_signatures import signature_of
+from flowctl.portable.formats.unset_marks import unmarked
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.approvals import PROCESSOR, Approval, Approved
 from flowctl.portable.tasks.compositions import Composable, Composition, refuse_endless, refuse_text
@@ -114,7 +115,7 @@ class Context:
 
     def progress(self, value: object) -> None:
         """Report a JSON value, which `Handle.progress` returns until the next one."""
-        self.emit("data", ANY.dump(value))
+        self.emit("data", unmarked(ANY.dump(value)))
 
 
 class Sender(Composable[P, R]):

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, overload
 
 from flowctl.portable.converters.conversion import ANY, converter, union_of
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
+from flowctl.portable.formats.unset_marks import unmarked
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.step_options import to_time
@@ -66,12 +67,12 @@ class Event(Generic[T]):
 
         `timeout` is a duration that counts from the start of the step, or a `datetime`.
         """
-        written = name if isinstance(name, (str, int)) else ANY.dump(name)
+        written = name if isinstance(name, (str, int)) else unmarked(ANY.dump(name))
         if isinstance(written, bool) or not isinstance(written, (str, int)) or written == "":
             raise TypeError(f"{self.name}.wait(): expected a text or whole number, got {name!r}")
         if len(str(written)) > _LONGEST_NAME:
             raise ValueError(f"{self.name}.wait(): a name has at most {_LONGEST_NAME:,} characters")
-        wait: dict[str, object] = {"name": ANY.dump(written)}
+        wait: dict[str, object] = {"name": unmarked(ANY.dump(written))}
         result = self.converter
         if timeout is not None:
             end = to_time(timeout, "timeout")

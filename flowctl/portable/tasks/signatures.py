@@ -19,9 +19,10 @@ from flowctl.portable.converters.conversion import ANY, UNIONS, converter
 from flowctl.portable.converters.definitions import inline_root
 from flowctl.portable.converters.record_types import check_names, convert_each, hints
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
+from flowctl.portable.converters.type_aliases import alias_value, is_alias
 from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.formats.function_signatures import signature_of
-from flowctl.portable.formats.unset_marks import UNSET
+from flowctl.portable.formats.type_marks import split
 from flowctl.portable.tasks.compositions import Composition
 
 Parameters = abc.Sequence[tuple[str, str, bool]]
@@ -144,13 +145,17 @@ class Signature:
     def load(self, values: dict[str, Any], **offered: Any) -> tuple[list[Any], dict[str, Any]]:
         """Return the positional and the keyword arguments for a JSON object of arguments."""
         if values.keys() != self._loads.keys():
-            values = {name: value for name, value in values.items() if name != UNSET}
+            values = split(values)[0]
             values = values if self._kwargs_name else unknown_fields.known_only(values, self._loads)
         kwargs = {**self._convert(values, self._loads), **offered}
         if not self._passes_by_position:
             return [], kwargs
         args = [kwargs.pop(parameter.name, parameter.default) for parameter in self._positional]
         return [*args, *kwargs.pop(self._args_name, ())], kwargs
+
+    def load_by_name(self, values: dict[str, Any]) -> dict[str, Any]:
+        """Return the converted values of a JSON object of arguments, which need not be complete."""
+        return convert_each(split(values)[0], self._loads.copy())
 
     def _check_batch(self, function: Any) -> None:
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
@@ -193,7 +198,8 @@ class Signature:
             if not (inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)):
                 never = getattr(hint, "_name", "") in ("NoReturn", "Never")
                 return ANY if never else converter(_final_result(hint))
-            streams = [part for part in _union_members(hint) if typing.get_origin(part) in _STREAMS]
+            members = _union_members(hint, keeps_annotated=False)
+            streams = [part for part in members if typing.get_origin(part) in _STREAMS]
             parts = typing.get_args(streams[0]) if streams else ()
             self.yields = converter(parts[0]) if parts else ANY
             return converter(parts[2]) if parts[2:] else ANY
@@ -251,36 +257,19 @@ def _union(members: list[Any]) -> Any:
     return typing.Union[tuple(members)]  # noqa: UP007 - not every annotation supports `|`
 
 
-def _union_members(hint: Any) -> tuple[Any, ...]:
-    hint = _without_alias(hint)
-    if typing.get_origin(hint) not in UNIONS:
+def _union_members(hint: Any, *, keeps_annotated: bool = True) -> tuple[Any, ...]:
+    """Return the members of a union, with the value of each `type` statement for its name."""
+    if is_alias(hint):
+        inner = [alias_value(hint)]
+    elif typing.get_origin(hint) in UNIONS:
+        inner = list(typing.get_args(hint))
+    elif hasattr(hint, "__metadata__") and not keeps_annotated:
+        inner = [hint.__origin__]
+    else:
         return (hint,)
-    return tuple(member for part in typing.get_args(hint) for member in _union_members(part))
-
-
-def _without_alias(hint: Any) -> Any:
-    """Return the type that the name of a `type` statement stands for, with its arguments."""
-    alias = typing.get_origin(hint) or hint
-    if type(alias).__name__ != "TypeAliasType":
-        return hint
-
-    try:
-        value: Any = type(None) if alias.__value__ is None else alias.__value__
-    except Exception as error:
-        raise Mismatch(f"cannot evaluate the annotation: {error}") from None
-
-    parameters = alias.__type_params__
-    if not all(isinstance(parameter, typing.TypeVar) for parameter in parameters):
-        raise Mismatch(f"the alias {alias.__name__} has * or ** parameters; write out its value")
-
-    # Defaults exist since Python 3.13.
-    given = {one: one.__default__ for one in parameters if getattr(one, "has_default", bool)()}
-    given.update(zip(parameters, typing.get_args(hint), strict=False))
-    if isinstance(value, typing.TypeVar):
-        value = given.get(value, Any)
-    elif given and (variables := getattr(value, "__parameters__", ())):
-        value = value[tuple(given.get(variable, variable) for variable in variables)]
-    return _without_alias(value)
+    return tuple(
+        member for part in inner for member in _union_members(part, keeps_annotated=keeps_annotated)
+    )
 
 
 def _is_exception(hint: Any) -> bool:

@@ -186,6 +186,7 @@ def content(control: Control, value: Value) -> tuple[str, Iterator[bytes]]:
 
     A value that is one file, array or table is that file; any other is its `self_contained` form.
     """
+    value = unmarked_value(value)
     whole = whole_reference(value.body) if value.content_type == JSON else None
     if whole is None or whole.keys() & {"inside", "items", HAS_MARKS}:
         plain = self_contained(control, value) if MARK in value.body else value

@@ -69,7 +69,7 @@ def test_an_app_runs_without_flowctl(load: Any) -> None:
     assert bench.call("raw", body=b"\xff\0", content_type="image/png")[0].body == b"\0\xff"
     refused = bench.failure("due", {"placed": 1})
     assert (refused["type"], refused["message"][:28]) == ("schema", "order.placed: expected a dat")
-    assert bench.failure("wrong")["message"] == "result.placed: expected date, got str 'today'"
+    assert bench.failure("wrong")["message"] == "placed: expected date, got str 'today'"
     assert "cannot use Flow" in bench.failure("client")["message"]
 
 

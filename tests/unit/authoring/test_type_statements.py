@@ -2,10 +2,13 @@
 
 from collections.abc import Iterator
 from decimal import Decimal
+from typing import Annotated, TypedDict
 
+import pydantic
 import pytest
 
 from flowctl import Composition
+from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.tasks.signatures import Signature
 
@@ -52,3 +55,39 @@ def test_a_missing_name_is_reported() -> None:
 
     with pytest.raises(Mismatch, match="'Missing' is not defined"):
         Signature(prices)
+
+
+class Box[T](pydantic.BaseModel):
+    content: T
+
+
+type Boxed[T] = Box[T]
+type Boxes[T = Decimal] = list[Box[T]]
+type Several[T = Decimal] = list[T]
+type Quoted = Iterator["Decimal"]
+
+
+class Prices(TypedDict, extra_items=Decimal):
+    currency: str
+
+
+@pytest.mark.parametrize(
+    ("annotation", "written", "value"),
+    [
+        (Boxed[Decimal], {"content": "1.5"}, Box(content=Decimal("1.5"))),
+        (Boxes, [{"content": "1.5"}], [Box(content=Decimal("1.5"))]),
+        (Several, ["1.5"], [Decimal("1.5")]),
+        (Prices, {"currency": "EUR", "tea": "1.5"}, {"currency": "EUR", "tea": Decimal("1.5")}),
+    ],
+)
+def test_the_types_inside_an_annotation_are_read(annotation, written, value) -> None:
+    assert converter(annotation).load(written) == value
+
+
+@pytest.mark.parametrize("annotation", [Quoted, Annotated[Iterator[Decimal], "prices"]])
+def test_a_generator_yields_the_type_inside_its_annotation(annotation) -> None:
+    def prices():
+        yield Decimal(1)
+
+    prices.__annotations__ = {"return": annotation}
+    assert Signature(prices).yields.name == "Decimal"

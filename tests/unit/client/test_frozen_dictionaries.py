@@ -10,7 +10,7 @@ import pytest
 from flowctl.client.values import payload, snapshots
 from flowctl.errors import InvalidInput
 from flowctl.portable.converters.conversion import converter
-from flowctl.portable.converters.scalar_types import Mismatch
+from flowctl.portable.formats.unset_marks import unmarked
 
 
 @dataclass(frozen=True)
@@ -30,6 +30,8 @@ class Basket(pydantic.BaseModel):
     ("annotation", "value"),
     [
         (frozendict, frozendict(a=1)),
+        (frozendict, frozendict(a=frozendict(b=1))),
+        (Any, frozendict({1: frozendict()})),
         (frozendict[int, Decimal], frozendict({1: Decimal("4.50")})),
         (frozendict[str, int] | None, frozendict(a=1)),
         (set[frozendict[str, int]], {frozendict(a=1), frozendict(b=2)}),
@@ -47,12 +49,10 @@ def test_it_arrives_as_annotated(annotation: Any, value: Any) -> None:
 
 @pytest.mark.parametrize("annotation", [Any, dict, dict[str, Any], Nested])
 def test_it_is_an_object_without_that_annotation(annotation: Any) -> None:
-    assert converter(annotation).dump(frozendict(a=frozendict(b=1))) == {"a": {"b": 1}}
+    assert unmarked(converter(annotation).dump(frozendict(a=frozendict(b=1)))) == {"a": {"b": 1}}
 
 
-def test_keys_that_would_become_text_are_refused() -> None:
-    with pytest.raises(Mismatch, match="the key 1 would become text"):
-        converter(Any).dump(frozendict({1: "a"}))
+def test_a_flow_refuses_keys_that_would_become_text() -> None:
     with pytest.raises(InvalidInput, match="JSON keys must be text, not 1"):
         payload([frozendict({1: "a"})])
 

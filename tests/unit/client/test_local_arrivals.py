@@ -81,29 +81,26 @@ def test_validators_see_the_unset_fields_as_those_of_the_sender_did() -> None:
 
 
 @pytest.mark.parametrize(
-    ("annotation", "default", "arrived"),
+    ("annotation", "default"),
     [
-        (pydantic.HttpUrl, "https://example.org", pydantic.HttpUrl("https://example.org/")),
-        (timedelta, 5, timedelta(seconds=5)),
-        (timedelta, pydantic.Field(default_factory=lambda: 5), timedelta(seconds=5)),
-        (list[float], ["1.5"], [1.5]),
-        (Home, {"city": "Bern"}, Home(city="Bern")),
+        (pydantic.HttpUrl, "https://example.org"),
+        (timedelta, 5),
+        (timedelta, pydantic.Field(default_factory=lambda: 5)),
+        (list[float], ["1.5"]),
+        (Home, {"city": "Bern"}),
+        (Any, Decimal("1.5")),
     ],
 )
-def test_a_default_that_was_not_validated_arrives_validated(
-    annotation: Any, default: Any, arrived: Any
-) -> None:
+def test_a_default_that_was_not_validated_arrives_as_it_is(annotation: Any, default: Any) -> None:
     model = pydantic.create_model("Job", option=(annotation, default))
     jobs = converter(model)
-    with pytest.warns(UserWarning, match="its default arrives validated"):
-        job = jobs.load(jobs.dump(model()))
-    assert (job.option, job.model_fields_set) == (arrived, set())
+    job = jobs.load(jobs.dump(model()))
+    assert (job.option, job.model_fields_set) == (model().option, set())
 
 
 @pytest.mark.parametrize(
     ("annotation", "default"),
     [
-        (Any, Decimal("1.5")),
         (float | None, float("inf")),
         (Annotated[int, pydantic.AfterValidator(lambda number: 2 * number)], 5),
     ],
@@ -172,6 +169,11 @@ def read(path) -> str:  # type: ignore[no-untyped-def]
     return str(path.read_text())
 
 
+@app.task
+def note_payment(ledger) -> None:  # type: ignore[no-untyped-def]
+    ledger.write_text(ledger.read_text() + ", paid")
+
+
 def test_a_path_is_a_name_and_a_file_copy_is_content(tmp_path: Path) -> None:
     (file := tmp_path / "a.txt").write_text("hi")
     with LocalFlow():
@@ -183,9 +185,8 @@ def test_a_path_is_a_name_and_a_file_copy_is_content(tmp_path: Path) -> None:
         result.parent.rmdir()
         with pytest.raises(TypeError, match="only the name of this FileCopy"):
             name_of.send(FileCopy(file))
-        with pytest.warns(UserWarning, match=r"Write flowctl\.FileCopy\(path\)") as caught:
-            assert read.call(file) == "hi"
-        assert caught[0].filename == __file__
+        note_payment.call(file)
+        assert file.read_text() == "hi, paid"
 
 
 @dataclass
@@ -263,19 +264,17 @@ class Price:
         self._gross = self.net + vat
 
 
-def test_an_attribute_from_an_init_var_is_warned_of_if_it_changes() -> None:
-    assert converter(Price).dump(Price(100)) == {"net": 100}
-    with pytest.warns(UserWarning, match="Price._gross is not a field"):
-        converter(Price).dump(Price(100, 19))
+def test_an_attribute_from_an_init_var_arrives() -> None:
+    prices = converter(Price)
+    assert prices.dump(Price(100)) == {"net": 100}
+    assert vars(prices.load(prices.dump(Price(100, 19)))) == {"net": 100, "_gross": 119}
 
 
 @pytest.mark.parametrize("annotation", [Any, dict[str, int]])
-def test_a_dict_that_would_change_is_refused_or_warned_of(annotation: Any) -> None:
-    with pytest.raises(TypeError, match="is reserved"):
-        converter(annotation).dump({"$flowctl_unset": 1})
-    for value in (Counter(a=1), defaultdict(int, a=1)):
-        with pytest.warns(UserWarning, match=f"this {type(value).__name__} arrives as dict"):
-            assert converter(annotation).dump(value) == {"a": 1}
+@pytest.mark.parametrize("value", [{"$flowctl_unset": 1}, Counter(a=1), defaultdict(int, a=1)])
+def test_a_dict_keeps_its_class_and_its_keys(annotation: Any, value: Any) -> None:
+    found = converter(annotation)
+    assert repr(found.load(found.dump(value))) == repr(value)
 
 
 class Contact(pydantic.BaseModel, frozen=True):

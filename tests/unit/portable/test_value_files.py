@@ -5,6 +5,7 @@ import json
 import os
 import pickle
 from base64 import b64encode
+from collections import Counter, defaultdict
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from http import HTTPStatus
@@ -161,18 +162,23 @@ def test_cells_in_the_forms_of_earlier_releases_are_read() -> None:
 @pytest.mark.parametrize(
     "frequency", [pd.DateOffset(months=1), pd.offsets.CustomBusinessDay(holidays=["2030-06-03"])]
 )
-def test_a_frequency_that_its_name_does_not_describe_is_warned_of(
+def test_a_frequency_that_its_name_does_not_describe_arrives(
     folder: Folder, frequency: Any
 ) -> None:
-    with pytest.warns(UserWarning, match="arrives without its frequency"):
-        assert folder.trip(pd.date_range("2030", periods=2, freq=frequency)).freq is None
+    assert folder.trip(pd.date_range("2030", periods=2, freq=frequency)).freq == frequency
 
 
-def test_a_subclass_warns_that_it_arrives_as_its_base(folder: Folder) -> None:
-    with pytest.warns(UserWarning, match="this recarray arrives as a plain ndarray"):
-        folder.dump(np.zeros(1, "i4,f8").view(np.recarray))
-    with pytest.warns(UserWarning, match="a HTTPStatus in a table arrives as int"):
-        assert folder.trip(pd.Series([HTTPStatus.OK, "a"])).tolist() == [200, "a"]
+def test_a_subclass_arrives_or_is_refused(folder: Folder) -> None:
+    assert folder.trip(np.ones(1, "i4,f8").view(np.recarray)).f0 == [1]
+    cells = [HTTPStatus.OK, Counter(a=1), defaultdict(list, a=[1])]
+    assert repr(folder.trip(pd.Series(cells)).tolist()) == repr(cells)
+    with pytest.raises(ValueError, match="this Prices would arrive as a plain DataFrame"):
+        folder.dump(type("Prices", (pd.DataFrame,), {})())
+
+
+def test_a_path_is_not_taken_for_the_content_of_its_file(folder: Folder) -> None:
+    with pytest.raises(ValueError, match=r"write str\(path\) for the name"):
+        folder.dump(Path(__file__))
 
 
 @pytest.mark.parametrize("index", [None, pd.Index(["a", "b"], name="key")])

@@ -14,6 +14,7 @@ from flowctl.output.render.basics.rails import ASCII, WIDE, Branch, walk
 from flowctl.output.render.basics.table import Document, builtin
 from flowctl.output.render.calls.call_tables import LAST, began, failure_text, summarize_run
 from flowctl.portable.formats.references import references_in
+from flowctl.portable.formats.unset_marks import without_marks
 
 _NAMED_RUNS = 3
 
@@ -83,7 +84,7 @@ def separate_runs_text(separate: SeparateRuns) -> str:
 
 def _large(result: bytes) -> str:
     """Return type, shape and size of the first values that a result refers to."""
-    references = references_in(result)
+    references = references_in(without_marks(result))
     more = f"  and {len(references) - 2:,} more" if len(references) > 2 else ""
     return "".join(f"  {describe(reference)}" for reference in references[:2]) + more
 

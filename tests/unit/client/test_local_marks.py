@@ -1,0 +1,148 @@
+"""Marks carry types to typed receivers, and no other reader notices them."""
+
+import json
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta, timezone
+from decimal import Decimal
+from typing import Any
+from zoneinfo import ZoneInfo
+
+import numpy as np
+import pydantic
+import pytest
+
+from flowctl import App, LocalFlow, parallel
+from flowctl.model.calls import field_paths
+from flowctl.model.calls.values import Value
+from flowctl.portable.converters.conversion import converter
+from flowctl.portable.formats.unset_marks import without_marks
+from flowctl.portable.formats.value_files import ValueWriter
+from flowctl.services.values.edited_inputs import with_marks
+from tests.support.typed_values import described
+
+NINE = datetime(2030, 3, 30, 9, tzinfo=ZoneInfo("Europe/Berlin"))
+REFERENCE = {"$flowctl": "", "type": "json", "size": 1, "data": "MQ=="}
+app = App("marks")
+
+
+@app.task
+def echo(value: Any) -> Any:
+    return value
+
+
+@app.task
+def pair(first: Any, second: Any) -> Any:
+    return first, second
+
+
+@app.task
+def each(values: Any) -> Iterator[Any]:
+    yield from values
+
+
+@app.task
+def relay(value: Any) -> None:
+    echo.send(value)
+
+
+class User(pydantic.BaseModel):
+    name: str
+    _is_admin: bool = False
+
+
+@app.task(webhook=True)
+def sign_up(user: User) -> bool:
+    return user._is_admin
+
+
+@app.task(webhook=True)
+def forward(body: dict[str, Any]) -> Any:
+    return body
+
+
+def body_of(value: Any) -> bytes:
+    return ValueWriter().dump(converter(Any).dump(value))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "value",
+    [
+        NINE,
+        Counter(),
+        bytearray(b"a"),
+        [(1, Decimal("1.50")), (2, None)],
+        {"$flowctl_unset": ["a"], "inner": REFERENCE},
+        ("a" * 2**21, NINE),
+        [NINE.replace(tzinfo=timezone(timedelta(), f"{n:1000}")) for n in range(300)],
+    ],
+    ids=["time", "empty", "binary", "rows", "like marks", "stored", "stored mark"],
+)
+def test_a_value_arrives_along_the_steps_of_a_run(value: Any) -> None:
+    with LocalFlow() as flow:
+        relay.call(value)
+        assert described(flow.results(echo)) == described([value])
+        chained = echo.s(value).then(pair, second=(1,)).call()
+        assert described(chained) == described((value, (1,)))
+
+
+@pytest.mark.slow
+def test_the_results_of_branches_and_the_items_of_a_list_keep_their_types() -> None:
+    rows = [(1, Decimal("1.50")), NINE, "a"]
+    with LocalFlow():
+        assert described(parallel(echo.s((1,)), echo.s(NINE)).call()) == described(((1,), NINE))
+        assert described(echo.map(rows).call()) == described(rows)
+        assert described(each.s(rows).call()) == described(rows)
+
+
+def test_a_tuple_may_contain_a_stored_array() -> None:
+    with LocalFlow():
+        result = pair.call(np.ones(10_000), 2)
+    assert (type(result), result[0].sum(), result[1]) == (tuple, 10_000, 2)
+
+
+def test_a_reader_without_annotations_gets_plain_json() -> None:
+    with LocalFlow() as flow:
+        pair.call(NINE, {"at": (52, 13)})
+        assert flow.results("tasks.pair") == [["2030-03-30T09:00:00+01:00", {"at": [52, 13]}]]
+
+
+def test_a_field_path_reads_through_marks() -> None:
+    assert field_paths.find("1.id", Value(body_of((NINE, {"id": Decimal(7)})))) == "7"
+    assert field_paths.find("at.0", Value(body_of({"at": (52, 13)}))) == 52
+
+
+def test_a_delivery_to_a_webhook_has_no_marks() -> None:
+    admin = User(name="Eve")
+    admin._is_admin = True
+    body = converter(User).dump(admin)
+    with LocalFlow() as flow:
+        flow.deliver(sign_up, body)
+        flow.deliver(forward, body)
+        assert (flow.results(sign_up), flow.results(forward)) == ([False], [body])
+        assert sign_up.call(admin)
+
+
+@dataclass
+class Invoice:
+    due: datetime
+    net: int
+    gross: int = field(init=False)
+    note: str = field(init=False, default="")
+
+    def __post_init__(self) -> None:
+        self.gross = 2 * self.net
+
+
+def test_an_edit_keeps_the_types_and_computes_fields_again() -> None:
+    invoices = converter(Invoice)
+    invoice = Invoice(NINE, 10)
+    invoice.note = "urgent"
+    before = json.dumps(invoices.dump(invoice)).encode()
+
+    edited = with_marks(before, without_marks(before).replace(b"10", b"20"))
+
+    arrived = invoices.load(json.loads(edited))
+    assert (arrived.due.tzinfo, arrived.gross, arrived.note) == (NINE.tzinfo, 40, "urgent")
