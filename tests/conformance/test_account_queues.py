@@ -1,5 +1,6 @@
 """Postgres accepts only requests to the scheduler and to agents that the account may make."""
 
+import time
 from collections.abc import Iterator
 
 import psycopg2
@@ -107,6 +108,28 @@ def test_request_requires_its_permission(team: Team, name: str) -> None:
     assert accepted == {
         queue_request for queue_request, names in REQUESTS.items() if name in names.split()
     }
+
+
+def test_the_trash_of_a_deleted_network_is_not_that_of_the_next_one(team: Team) -> None:
+    def purge(suffix: str) -> str:
+        queue = f"reused.store.save.trash.{suffix}"
+        row = f"'{queue}', 'reused.store.save', {time.time_ns() // 1000}, 'ana', 0"
+        team.sql(OWNER, f"INSERT INTO trash (queue, origin, at, who, entry) VALUES ({row})")
+        return queue
+
+    old = purge("0000000a")
+    team.sql(
+        OWNER,
+        f"INSERT INTO deleted_network (name, since, until) VALUES ('reused', 0, {time.time_ns() // 1000})",
+    )
+    new = purge("0000000b")
+
+    team.add("queues_heir", Role.DEVELOPER, networks=("reused",))
+    with team.store("queues_heir") as store:
+        assert [trash.queue for trash in store.journal.trash()] == [new]
+        store.requests.end(request(store, "peek", new), QUEUE)
+        with pytest.raises(StateDenied):
+            request(store, "peek", old)
 
 
 def test_only_the_requesting_account_sees_the_response(team: Team) -> None:

@@ -11,7 +11,7 @@ from flowctl.errors import Refused
 from flowctl.model.cluster.access import Right, Role
 from flowctl.services.access import tokens
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import networks, recipe_reading, recipes, undo
+from flowctl.services.networks import networks, recipe_reading, recipes, restoring, undo
 from tests.servers.postgres import PostgresServer
 from tests.support.accounts import OWNER, Team
 from tests.support.screen import home, shop
@@ -51,18 +51,6 @@ def test_a_new_network_ends_the_rights_and_its_plan_names_them(control: Control)
     assert "token both, token caller, token only" in create(control)
     assert valid_in(control, "shop") == []
     assert valid_in(control, "mail") == ["both"]
-
-
-def test_a_plan_names_what_is_inherited_also_without_accounts(tmp_path: Path) -> None:
-    with home(tmp_path) as made:
-        control = made.control.for_user("cli")
-        assert create(control) == ""
-
-        networks.delete(control, "shop")
-        planned = recipes.plan(control, recipe_reading.from_values(shop(["parse"]), "t"))
-        (warning,) = planned.warnings
-        assert "the new one gets its keys, and the messages" in warning
-        assert planned.informative == (warning,), "--strict accepts it"
 
 
 def test_undo_returns_a_network_with_its_rights(control: Control) -> None:
@@ -112,3 +100,40 @@ def test_only_an_administrator_ends_the_rights_of_accounts(team: Team, tmp_path:
         assert "account former_team, token web" in create(control)
         assert valid_in(control, "shop") == []
     assert team.sql("former_team", "SELECT name FROM network") == []
+
+
+def identity(control: Control, name: str = "shop") -> set[str]:
+    """Return what the keys and the files of a network depend on."""
+    store = control.store
+    scope = store.flows.socket("parse.do", name).scope_of_keys
+    return {scope, store.renaming.history().network_scope(name), store.flows.network(name).id}
+
+
+@pytest.mark.slow
+def test_only_a_returning_network_has_the_keys_and_files_of_a_deleted_one(
+    team: Team, tmp_path: Path
+) -> None:
+    team.add("returning_dev", Role.DEVELOPER)
+    with login(team, "returning_dev", tmp_path) as control:
+        create(control, "mail")
+        create(control)
+        bystander, first = identity(control, "mail"), identity(control)
+        networks.delete(control, "shop")
+        deletion = control.store.journal.entries()[0]
+
+        create(control)
+        second = identity(control)
+        assert first.isdisjoint(second)
+
+        networks.delete(control, "shop")
+        restoring.restore(control, "shop@1")
+        assert identity(control) == second
+
+        networks.delete(control, "shop")
+        undo.undo(control, deletion.id)
+        assert identity(control) == first
+
+        networks.delete(control, "shop")
+        create(control)
+        assert identity(control).isdisjoint(first | second)
+        assert identity(control, "mail") == bystander

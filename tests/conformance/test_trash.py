@@ -21,7 +21,7 @@ from flowctl.output.presenters import kinds
 from flowctl.output.presenters.selection import Selection
 from flowctl.services import change_log
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import networks, undo
+from flowctl.services.networks import networks, recipe_reading, recipes, renaming, undo
 from flowctl.services.queues import queues, trash
 from tests.support.stores import apply, message, migrate, processor
 
@@ -142,6 +142,32 @@ def test_deleted_network_is_restored_with_its_messages(
     assert not control.broker.depth([queue])
     undo.undo(me(control))
     assert waiting_messages(control, queue) == before
+
+
+@pytest.mark.slow
+def test_a_new_network_gets_no_message_of_a_deleted_one(
+    control: Control, home: dict[str, str]
+) -> None:
+    name, queue = home["SHOP"], queue_of(home)
+    before = fill(control, queue, 3)
+    control.store.timers.add([Outgoing(queue=queue, message=message("late"), delay=3600)])
+    spec = control.store.flows.spec(name)
+    networks.delete(me(control), name, force=True)
+
+    left = f"a deleted {name} has left 4 messages in {queue}"
+    apply(control.store, replace(spec, name=f"{name}x"))
+    with pytest.raises(Refused, match=left):
+        renaming.rename_network(me(control), f"{name}x", name)
+
+    planned = recipes.plan(me(control), recipe_reading.from_spec(spec))
+    recipes.apply(me(control), planned)
+    assert left in " ".join(planned.warnings)
+    assert queues.count_waiting(control, [queue]) == {}
+    assert control.store.limit_to([name]).journal.trash() == []
+
+    undo.undo(me(control))
+    assert waiting_messages(control, queue)[:3] == before
+    assert queues.count_waiting(control, [queue]) == {queue: 4}
 
 
 def test_permanently_deleted_messages_are_gone(control: Control, home: dict[str, str]) -> None:

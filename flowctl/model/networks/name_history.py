@@ -17,11 +17,14 @@ must not change that text, or the same key would run again.
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 from itertools import pairwise
+from math import inf
 from typing import NamedTuple
 
 from msgspec import Struct
 
 from flowctl.model.addresses import QueueName, live_queue, queue_prefix
+
+_RETURN = "#before-"
 
 
 class NameChange(Struct, frozen=True, kw_only=True):
@@ -36,6 +39,20 @@ class NameChange(Struct, frozen=True, kw_only=True):
     """Whether the object that has the name now was there before, with keys. False for renamings by
     0.5.0.
     """
+
+    @property
+    def first_undone(self) -> tuple[QueueName, int] | None:
+        """The arguments of `return_mark`, if `old` is such a mark."""
+        prefix, sign, seq = self.old.rpartition(_RETURN)
+        return (QueueName(prefix), int(seq)) if sign else None
+
+
+def return_mark(prefix: QueueName, seq: int) -> str:
+    """Return the `old` of a change by which a deleted network returns; it covers no name.
+
+    The changes from `seq` on concerned other networks, and do not count for its keys.
+    """
+    return f"{prefix}{_RETURN}{seq}"
 
 
 class Span(NamedTuple):
@@ -161,7 +178,14 @@ class NameHistory:
 
         If another object had that name before, a number distinguishes the two.
         """
+        first_undone = inf
         for change in reversed(self.changes):
+            if change.seq >= first_undone:
+                continue
+            if (mark := change.first_undone) and covers(mark[0], name):
+                first_undone = mark[1]
+                continue
+
             is_followed = bool(change.new) and change.keeps_keys
             is_added = not change.new and not change.keeps_keys
             if is_followed and covers(change.new, name):

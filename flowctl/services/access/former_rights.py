@@ -21,40 +21,11 @@ The name cannot simply be removed: without any, an account or token is valid in 
 
 
 def warnings(control: Control, network: str) -> list[str]:
-    """Return the warnings of a plan for a new network: what `end` will end, and what stays."""
-    notes = []
-    if logins := _former_logins(control, network):
-        names = ", ".join(logins)
-        notes.append(f"rights in the deleted network {network} will not apply to this one: {names}")
-    if (
-        not control.limits()
-        and control.store.flows.has_deleted_records(network)
-        and _has_logins(control)
-    ):
-        notes.append(
-            f"users of this network will not read the records of the deleted network {network}, "
-            f"but they get {_left_behind(network)}"
-        )
-    return notes
-
-
-def notices(control: Control, network: str) -> list[str]:
-    """Return what a new network inherits where no rights are involved; `--strict` accepts that."""
-    is_reused = not control.limits() and control.store.flows.has_deleted_records(network)
-    if not is_reused or _has_logins(control):
+    """Return the warning of a plan for a new network: the rights that `end` will end."""
+    if not (logins := _former_logins(control, network)):
         return []
-    return [f"an earlier {network} was deleted, and the new one gets {_left_behind(network)}"]
-
-
-def _left_behind(network: str) -> str:
-    return (
-        "its keys, and the messages that it has left in queues and in the trash "
-        f"(flowctl queue ls -n {network})"
-    )
-
-
-def _has_logins(control: Control) -> bool:
-    return control.has_accounts() or bool(control.store.tokens.list_tokens())
+    names = ", ".join(logins)
+    return [f"rights in the deleted network {network} will not apply to this one: {names}"]
 
 
 def end(control: Control, network: str) -> None:

@@ -44,6 +44,7 @@ lazy from flowctl.services.networks import (
     recipe_reading,
     release_checks,
     renamed_queues,
+    reused_names,
     rollout_ends,
     waiting_work,
 )
@@ -100,7 +101,7 @@ def plan(
     )
     spec, state_notes = _with_kept_state(control, recipe, files.spec, stored, origin)
     if stored is None and origin is not Origin.VERSION:
-        state_notes = [*state_notes, *former_rights.notices(control, spec.name)]
+        state_notes = [*state_notes, *reused_names.warnings(control, spec)]
 
     spec, page_notes = _with_kept_pages(recipe, spec, stored, origin)
     notes = [*state_notes, *page_notes]
@@ -261,6 +262,7 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
     release_checks.enforce(control, planned)
     if planned.changes.new and action != "restore":  # a version continues its deleted network
         former_rights.end(control, planned.changes.network)
+        reused_names.clear(control, planned.recipe.spec)
     if planned.changes.of("socket", "add") and renamed_queues.are_recent(control):
         renamed_queues.follow_soon(control)  # first: a new socket may take a former name
 

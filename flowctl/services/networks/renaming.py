@@ -30,6 +30,7 @@ lazy from flowctl.services.networks import (
     network_edits,
     renamed_queues,
     renamed_uses,
+    reused_names,
 )
 
 KIND = "name"
@@ -72,14 +73,15 @@ def rename_network(control: Control, old: str, new: str) -> str:
         NotFound: there is no such network.
         Conflict: the new name is in use.
         Refused: its secrets cannot be decrypted here, another person locked a network that uses it,
-            or the user cannot see one.
+            the user cannot see one, or a deleted network has left messages under the new name.
     """
     control.refuse_readonly()
     control.store.flows.network(old)
     control.may_write(Right.DEVELOP, old, new)
     _check_name(new)
     environment_plans.check_renaming(control, old, new)
-    notes = former_rights.warnings(control, new) + former_rights.notices(control, new)
+    reused_names.check_renaming(control, old, new)
+    notes = former_rights.warnings(control, new)
     former_rights.end(control, new)
     _carry_out(control, new, "network", old, new)
     notes.append(accounts.follow_network(control, new))

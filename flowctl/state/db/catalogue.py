@@ -1487,6 +1487,20 @@ JOURNAL = Declaration(
     excerpt=Excerpt(most=500, newest_by="id"),
 )
 
+
+def _is_own_trash(periods: str) -> str:
+    """Return the condition that no deleted network has left a trash; its name is never changed."""
+    return (
+        f"NOT EXISTS (SELECT 1 FROM {periods} AS deleted"
+        " WHERE substr(queue, 1, length(deleted.name) + 1) = deleted.name || '.'"
+        " AND at > deleted.since AND at <= deleted.until)"
+    )
+
+
+def _visible_trash(reader: Reader) -> str:
+    return f"{reader.has_prefix('origin')} AND {_is_own_trash('deleted_network')}"
+
+
 TRASH = Declaration(
     table=traffic_tables.TrashRow,
     network=InFullName("origin"),
@@ -1498,8 +1512,10 @@ TRASH = Declaration(
             "administer": "DELETE",
             "scheduler": "DELETE",
         },
+        limits={"SELECT": if_limited(_is_own_trash("flowctl_deleted_periods()"))},
         author="who",
     ),
+    scope=_visible_trash,
     renaming=ByCode("networks/name_changes.py", "Only the network follows, for the rights."),
     deletion=_NEEDED_BY_UNDO,
     retention=ByCode("networks/journal.py", "A row is deleted after its queue at the broker."),

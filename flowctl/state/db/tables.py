@@ -288,7 +288,10 @@ class NameChangeRow(Table):
 
 
 class SocketIdentityRow(Table):
-    """The ID of each socket that was ever added; one added again has the same `key_scope`."""
+    """The ID of each socket that was ever added; one added again has the same `key_scope`.
+
+    A deleted network has a row too, under the scope of its prefix (`shop.`).
+    """
 
     id = TextField(primary_key=True)
     network = TextField()

@@ -1,7 +1,10 @@
-"""Hides a deleted network's records and history from users of the next network of its name.
+"""Separates a deleted network from the next network of its name.
 
-Nothing is deleted or moved. The rules of accounts and `network_scope.py` hide what is marked here
-from accounts and tokens that are limited to networks.
+The new network gets other key scopes, and another ID, by which hosts name its files. Only a network
+that returns, by an undo or a restore, gets both back.
+
+No record is deleted or moved. The rules of accounts and `network_scope.py` hide the records, the
+history and the trash that are marked here from accounts and tokens that are limited to networks.
 """
 
 from datetime import datetime
@@ -9,11 +12,40 @@ from datetime import datetime
 from flowctl.model.addresses import name_in_prefix, queue_prefix
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import EPOCH
-from flowctl.state.db.rows import insert, select, update
-from flowctl.state.db.tables import DeletedNetworkRow
+from flowctl.state.db.rows import count, insert, select, update
+from flowctl.state.db.tables import DeletedNetworkRow, NetworkRow, SocketIdentityRow
 from flowctl.state.db.traffic_tables import CallRow, JournalRow
 lazy from flowctl.state.accounts.accounts import Accounts
 lazy from flowctl.state.networks import name_changes
+
+
+def is_name_of_deleted(database: Database, name: str) -> bool:
+    """Return whether the last network of a name was deleted, however long ago."""
+    return bool(
+        count(database, SocketIdentityRow, SocketIdentityRow.network == name)
+        and not count(database, NetworkRow, NetworkRow.name == name)
+        and name_changes.history(database).present(queue_prefix(name)) == queue_prefix(name)
+    )
+
+
+def keep_id(database: Database, name: str) -> None:
+    """Store the ID of a network that is about to be deleted."""
+    scope = name_changes.history(database).key_scope(queue_prefix(name))
+    row = SocketIdentityRow
+    for id_, at in select(
+        database, [NetworkRow.id, NetworkRow.created_at], NetworkRow.name == name
+    ):
+        if not count(database, row, row.id == id_):  # else it was deleted before
+            insert(database, row, [{"id": id_, "network": name, "key_scope": scope, "at": at}])
+
+
+def return_id(database: Database, name: str) -> None:
+    """Give a network that has just returned, and has its key scopes, its former ID."""
+    scope = name_changes.history(database).key_scope(queue_prefix(name))
+    row = SocketIdentityRow
+    where = row.network == name, row.key_scope == scope
+    for (id_,) in select(database, [row.id], *where, order=[row.at.desc()], limit=1):
+        update(database, NetworkRow, [NetworkRow.name == name], id=id_)
 
 
 def has_records(database: Database, name: str) -> bool:

@@ -175,9 +175,9 @@ class Flows(Repository):
         return webhook_addresses.replace(self.database, socket.id)
 
     @reading
-    def has_deleted_records(self, name: str) -> bool:
-        """Return whether a deleted network has left records under a name that no network has."""
-        return deleted_networks.has_records(self.database, name)
+    def is_name_of_deleted(self, name: str) -> bool:
+        """Return whether the last network of a name was deleted."""
+        return deleted_networks.is_name_of_deleted(self.database, name)
 
     @reading
     def name_taken_at(self, network: str) -> datetime | None:

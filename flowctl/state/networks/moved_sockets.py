@@ -56,7 +56,7 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     # A socket can move only to a processor that exists.
     first = [change for change in changes.of("processor", "add") if change.name in homes]
 
-    _prepare(database, changes, is_restored=as_of is not None)
+    _prepare(database, changes, as_of)
     removes = changes.of("socket", "remove")
     paused = socket_pauses.paused_names(database, network) if removes else set()
 
@@ -73,8 +73,7 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     name_changes.confirm_names(database, network)
 
     added = {change.name for change in changes.of("socket", "add")} - {*moved.values()}
-    if added:
-        _identify(database, network, added, as_of)
+    _identify(database, changes, added, as_of)
 
     sockets = (change.after for change in changes.of("socket"))
     if any(isinstance(spec, SocketSpec) and spec.webhook for spec in sockets):
@@ -88,24 +87,41 @@ def check(database: Database, changes: Changes) -> None:
         _protect_joins(database, changes)
 
 
-def _prepare(database: Database, changes: Changes, *, is_restored: bool) -> None:
+def _prepare(database: Database, changes: Changes, as_of: datetime | None) -> None:
     """Do what needs the names before the changes."""
     check(database, changes)
-    if changes.of("network", "add") and not is_restored:
-        name_changes.forget_former_values(database, queue_prefix(changes.network))
-        if count(database, SocketIdentityRow, SocketIdentityRow.network == changes.network):
-            # A deleted network had this name.
-            is_left = name_changes.is_covered(ScheduleRow.socket, queue_prefix(changes.network))
-            delete_schedules(database, is_left)
-        deleted_networks.close_records(database, changes.network)
+    if not changes.of("network", "add"):
+        return
+
+    network = changes.network
+    if as_of:
+        name_changes.return_keys(database, network, as_of)
+        return
+
+    name_changes.forget_former_values(database, queue_prefix(network))
+    if count(database, SocketIdentityRow, SocketIdentityRow.network == network):
+        # A deleted network had this name.
+        is_left = name_changes.is_covered(ScheduleRow.socket, queue_prefix(network))
+        delete_schedules(database, is_left)
+    deleted_networks.close_records(database, network)
+    if deleted_networks.is_name_of_deleted(database, network):
+        name_changes.renew_keys(database, network)
 
 
-def _identify(database: Database, network: str, added: set[str], as_of: datetime | None) -> None:
-    """Record the IDs of new sockets, or restore the former ones.
+def _identify(
+    database: Database, changes: Changes, added: set[str], as_of: datetime | None
+) -> None:
+    """Record the IDs of new sockets, or restore the former ones and that of the network.
 
     Tickets and the addresses of webhooks need them.
     Only a socket that returns continues the due times of its schedule.
     """
+    network = changes.network
+    if as_of and changes.of("network", "add"):
+        deleted_networks.return_id(database, network)
+    if not added:
+        return
+
     row = SocketIdentityRow
     new = []
     fields = [SocketRow.name, SocketRow.id, SocketRow.key_scope, SocketRow.created_at]

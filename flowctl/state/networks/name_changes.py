@@ -6,9 +6,10 @@ gets the new name at once; messages at the broker and timers are moved afterward
 
 Names are those of queues. One that ends with a dot stands for all that begin with it: `shop.` for a
 network, `shop.price.` for a processor. A row renames `old` to `new`; with an empty `new`, another
-object has taken the name.
+object has taken the name, or a deleted network has returned (`return_mark`).
 """
 
+from datetime import datetime
 from functools import reduce
 from operator import and_, or_
 from typing import Any
@@ -32,7 +33,14 @@ from flowctl.model.addresses import (
     split_queue,
     split_socket,
 )
-from flowctl.model.networks.name_history import NO_NAMES, NameChange, NameHistory, SocketNames, Span
+from flowctl.model.networks.name_history import (
+    NO_NAMES,
+    NameChange,
+    NameHistory,
+    SocketNames,
+    Span,
+    return_mark,
+)
 from flowctl.model.states import CallStatus
 from flowctl.state.db.advisory_locks import lock_held_calls, lock_socket_names
 from flowctl.state.db.canvas_tables import CanvasRow
@@ -151,6 +159,19 @@ def take(database: Database, name: QueueName) -> str:
         _write(database, network_of(name), name, "", keeps_keys=False)
         names = history(database)
     return names.key_scope(name)
+
+
+def renew_keys(database: Database, network: str) -> None:
+    """Give a new network other key scopes than all earlier networks of its name."""
+    _write(database, network, queue_prefix(network), "", keeps_keys=False)
+
+
+def return_keys(database: Database, network: str, as_of: datetime) -> None:
+    """Give a network that returns the key scopes that its name had at a time."""
+    prefix = queue_prefix(network)
+    changes = history(database).changes
+    if later := [one.seq for one in changes if one.at > as_of and prefix in (one.old, one.new)]:
+        _write(database, network, return_mark(prefix, later[0]), "", keeps_keys=True)
 
 
 def confirm_names(database: Database, network: str) -> None:

@@ -33,7 +33,7 @@ from flowctl.state.db.traffic_tables import (
 from flowctl.state.networks.queue_traits import keep_hidden
 from flowctl.state.networks.removal import IS_LEFT, end_waits
 lazy from flowctl.state.db import catalogue, table_life
-lazy from flowctl.state.networks import canvas_deletion, name_changes
+lazy from flowctl.state.networks import canvas_deletion, deleted_networks, name_changes
 
 _REPORTED: tuple[Any, ...] = (
     ProcessorRow,
@@ -57,6 +57,7 @@ def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, i
     if purge:
         counts |= _purge(database, name)
     keep_hidden(database, SocketRow.network == name)
+    deleted_networks.keep_id(database, name)
     counts["network"] = delete(database, NetworkRow, NetworkRow.name == name)
     return counts
 

@@ -143,7 +143,7 @@ def test_the_lasting_folder_belongs_to_its_network(control: Control, project: Pa
     assert second != first
     control.store.flows.delete_network("n")
     apply(control, project)
-    assert built(control).files == second
+    assert built(control).files not in (first, second)
     prune(set(), settings=control.settings, clock=MUCH_LATER)
     assert Path(first).is_dir()
 

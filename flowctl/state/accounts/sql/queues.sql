@@ -34,6 +34,12 @@ BEGIN
         OR act = 'delete' AND NOT (is_trash OR flowctl_may('develop')) \
             OR act = 'empty' AND NOT is_trash
         OR act IN ('peek', 'locate') AND flowctl_hides_payloads()
+        -- The trash of a deleted network is not that of the next one with its name.
+        OR flowctl_networks() IS NOT NULL AND EXISTS (
+            SELECT 1 FROM trash AS purged JOIN deleted_network AS deleted
+                ON deleted.name = split_part(purged.queue, '.', 1)
+            WHERE purged.queue = ANY (queues) \
+                AND purged.at > deleted.since AND purged.at <= deleted.until)
     THEN
         RAISE insufficient_privilege USING
             MESSAGE = format('account %s may not %s %s %s', session_user, act,
