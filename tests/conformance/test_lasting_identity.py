@@ -20,11 +20,10 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId, keyed_call_id, new_id
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, QueueLimits, Source, SourceKind
 from flowctl.model.networks.limits import PartitionLimit
-from flowctl.model.states import CallStatus, Desired
+from flowctl.model.states import CallStatus
 from flowctl.recipe.changes.diff import diff
 from flowctl.services import change_log, deletions
 from flowctl.services.calls import calls, cancellations
-from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import affected, networks, renamed_queues, renaming, sockets, undo
 from flowctl.services.queues import queues
@@ -423,14 +422,6 @@ def test_a_named_plug_keeps_its_messages_when_its_target_moves() -> None:
     turned = PlugSpec(name="orders", source="bank.pay", target="tasks.take")
     other = structs.replace(after, plugs=(turned,))
     assert affected.abandoned_queues(diff(before, other), other) == ["shop.orders"]
-
-
-def test_a_move_out_of_a_paused_processor_is_reported(control: Control, shop: str) -> None:
-    processors.request(control, f"{shop}/tasks", Desired.PAUSED)
-    (warning,) = affected.rule_warnings(control, diff(together(shop), apart(shop)))
-    assert (
-        warning == "tasks is paused, but bank is not: the waiting calls of tasks.pay will run there"
-    )
 
 
 def test_a_gather_is_not_renamed_while_its_stream_may_continue(control: Control, shop: str) -> None:

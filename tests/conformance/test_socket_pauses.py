@@ -15,7 +15,14 @@ from flowctl.services.calls import schedules
 from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
 from flowctl.services.editing import copies
-from flowctl.services.networks import recipe_reading, recipes, renaming, restoring, undo
+from flowctl.services.networks import (
+    network_requests,
+    recipe_reading,
+    recipes,
+    renaming,
+    restoring,
+    undo,
+)
 from flowctl.services.networks.plans import Plan
 from flowctl.services.sources.planned_code import Origin
 from flowctl.state.store import Store
@@ -29,12 +36,16 @@ processors:
   other:
     source: *code
     sockets: {{mail: mail, {other}}}
+{further}
 """
 CHARGE = "charge: {every: 1h}"
+BANK = "  bank: {source: *code, sockets: {charge: {every: 1h}}}"
+REPORTS = "  reports: {source: *code, sockets: {nightly: {task: mail, every: 1d}}}"
 
 
-def apply(control: Control, tasks: str = CHARGE, other: str = "") -> Plan:
-    recipe = recipe_reading.from_spec(parse(RECIPE.format(tasks=tasks, other=other)))
+def apply(control: Control, tasks: str = CHARGE, other: str = "", further: str = "") -> Plan:
+    text = RECIPE.format(tasks=tasks, other=other, further=further)
+    recipe = recipe_reading.from_spec(parse(text))
     planned = recipes.plan(control, recipe, origin=Origin.RECIPE)
     recipes.apply(control.for_user("cli"), planned)
     return planned
@@ -91,6 +102,59 @@ def test_it_follows_new_names_and_a_move(control: Control) -> None:
     renaming.rename_processor(control, "other", "bank")
     renaming.rename_network(control, "shop", "store")
     assert paused(control) == ["store/bank.charge"]
+
+
+def held(control: Control) -> dict[str, str]:
+    processors = control.store.flows.processors("shop")
+    return {
+        one.name: one.requested_status for one in processors if one.requested_status != "running"
+    }
+
+
+def hold_app(control: Control, verb: str) -> None:
+    network_requests.request(control.for_user("cli"), "shop", verb)
+
+
+@pytest.mark.parametrize(("verb", "status"), [("pause", "paused"), ("stop", "stopped")])
+def test_an_added_processor_is_held_with_its_app(control: Control, verb: str, status: str) -> None:
+    hold_app(control, verb)
+    planned = apply(control, further=REPORTS)
+    assert held(control) == dict.fromkeys(("tasks", "other", "reports"), status)
+    assert f"reports begins {status}: flowctl start shop/reports" in planned.warnings
+
+    hold_app(control, "start")
+    assert held(control) == {}
+
+
+def test_a_processor_that_returns_is_paused_with_its_app(control: Control) -> None:
+    apply(control, further=REPORTS)
+    apply(control)
+    removal = change_log.history(control)[0]
+    hold_app(control, "pause")
+
+    undo.undo(control, removal.id)
+    assert held(control)["reports"] == "paused"
+
+    apply(control, further=REPORTS.replace("source:", "enabled: false, source:"))
+    restoring.restore(control, "shop@2")
+    assert held(control)["reports"] == "paused"
+
+
+def test_a_task_takes_the_pause_of_its_processor_along(control: Control) -> None:
+    request(control, "resume")
+    operations.find("pause", "processor").run(control, "tasks", "")
+
+    apply(control, tasks="", further=f"{BANK}\n{REPORTS}")
+    assert (held(control), paused(control)) == ({"tasks": "paused", "bank": "paused"}, [])
+
+    planned = apply(control, tasks="", other=CHARGE)
+    assert (held(control), paused(control)) == ({"tasks": "paused"}, ["shop/other.charge"])
+    assert "other.charge stays paused: flowctl resume shop/other.charge" in planned.warnings
+
+
+def test_it_follows_a_move_to_other_code(control: Control) -> None:
+    apply(control, tasks="", further=BANK.replace("*code", '{code: "def charge(x): return -x"}'))
+    assert (held(control), paused(control)) == ({}, ["shop/bank.charge"])
 
 
 def test_it_returns_with_a_deleted_socket_but_no_new_socket_has_it(control: Control) -> None:

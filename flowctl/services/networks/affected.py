@@ -20,6 +20,7 @@ from flowctl.model.addresses import (
     processor_of,
     queue_of,
     resolve_reference,
+    short_name_of,
     socket_name,
     split_queue,
     with_processor,
@@ -29,12 +30,12 @@ from flowctl.model.cuts import ALL
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec
 from flowctl.model.networks.naming import leaves_network, plug_queue
 from flowctl.model.networks.words import words_for
-from flowctl.model.states import CallStatus
+from flowctl.model.states import CallStatus, Desired
 from flowctl.model.summaries import AffectedWork
+from flowctl.planning import kept_pauses
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import moves, renames
 from flowctl.services.control import Control
-lazy from flowctl.planning import socket_state
 lazy from flowctl.services.queues import backlog, outdated_queues
 
 
@@ -54,49 +55,38 @@ def count_left_behind(
 def rule_warnings(control: Control, changes: Changes) -> Iterator[str]:
     """Yield a warning for each changed rule that cannot carry its waiting work over."""
     yield from _join_warnings(control, changes)
-    yield from _pause_warnings(control, changes)
     yield from _queue_limit_warnings(control, changes)
     with suppress(BrokerUnavailable):
         yield from _priority_warnings(control, changes)
 
 
-def _pause_warnings(control: Control, changes: Changes) -> Iterator[str]:
-    """Yield a warning for each socket that moves out of a processor that is paused or stopped."""
-    if not (moved := moves(changes)):
-        return
-
-    suspensions = {
-        processor.name: socket_state.main_obstacle(processor, among=socket_state.SUSPENSIONS)
-        for processor in control.store.flows.processors(changes.network)
-    }
-
-    for old, new in moved.items():
-        source = processor_of(SocketName(old))
-        target = processor_of(SocketName(new))
-        suspension = suspensions.get(source)
-        if suspension and not suspensions.get(target):
-            yield (
-                f"{source} is {suspension.label}, but {target} is not:"
-                f" the waiting calls of {old} will run there"
-            )
-
-
 def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) -> Iterator[str]:
-    """Yield the sockets that stay paused, and those whose pause ends because they are removed."""
+    """Yield what stays paused or stopped, and the sockets whose pause ends with their removal."""
     if changes.new or changes.is_empty:
         return
 
-    new_names = renames(changes, target)
-    removed = {change.name for change in changes.of("socket", "remove")} - new_names.keys()
+    network = changes.network
+    processors = control.store.flows.processors(network)
+    requests = {
+        changes.names.get(processor.name, processor.name): processor.requested_status
+        for processor in processors
+        if processor.spec.enabled and processor.requested_status is not Desired.REMOVED
+    }
+    for name, desired in kept_pauses.held_processors(requests, changes).items():
+        yield f"{name} begins {desired}: flowctl start {address_of(network, name)}"
 
-    for socket in control.store.flows.sockets(changes.network):
-        if not socket.paused:
-            continue
+    paused = {
+        socket_name(changes.names.get(processor.name, processor.name), short_name_of(socket))
+        for processor in processors
+        for socket in map(SocketName, processor.paused_sockets)
+    }
+    successors = kept_pauses.paused_successors(requests, paused, changes, target)
+    moved = kept_pauses.new_socket_names(changes, target).keys()
+    removed = {change.name for change in changes.of("socket", "remove")}
 
-        name = socket_name(changes.names.get(socket.processor, socket.processor), socket.spec.name)
+    for name in sorted(successors.union(paused - moved)):
         if name not in removed:
-            name = SocketName(new_names.get(name, name))
-            yield f"{name} stays paused: flowctl resume {address_of(changes.network, name)}"
+            yield f"{name} stays paused: flowctl resume {address_of(network, name)}"
         elif changes.of("socket", "add"):
             yield (
                 f"{name} is paused, and its pause ends with it: "

@@ -30,6 +30,7 @@ from flowctl.model.networks.naming import plug_queue
 from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
 from flowctl.model.synonyms import current_of
 from flowctl.planning.desired_concurrency import is_serial
+from flowctl.planning.kept_pauses import Requests
 from flowctl.recipe.changes.diff import Change
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import (
@@ -62,9 +63,13 @@ _SCALING = frozenset({"cpus", "scale", "enabled"})
 """Fields of a processor that only decide how many calls run."""
 
 
-def carry_out(database: Database, network: str, change: Change) -> None:
-    """Apply one change and write its event."""
-    _WRITERS[change.kind](database, network, change)
+def carry_out(database: Database, network: str, change: Change, held: Requests) -> None:
+    """Apply one change and write its event; `held` are the processors that must not start."""
+    if change.kind == "processor":
+        _processor(database, network, change, held.get(change.name, Desired.RUNNING))
+    else:
+        _WRITERS[change.kind](database, network, change)
+
     fields = [current_of(change.kind, field) for field in change.fields]
     if change.edited:
         fields.append("code")
@@ -110,22 +115,22 @@ def _by_path(comments: Sequence[Comment]) -> dict[str, list[Comment]]:
     return grouped
 
 
-def _processor(database: Database, network: str, change: Change) -> None:
+def _processor(database: Database, network: str, change: Change, first: Desired) -> None:
     # Only for a new source: an operator, who scales, may not read uploads.
     is_new_source = change.action == "add" or "source" in change.fields
     if is_new_source and (snapshot := cast("ProcessorSpec", change.after).source.snapshot):
         ProjectFiles(database).provide(network, snapshot)
 
     if change.action == "add":
-        _add_processor(database, network, cast("ProcessorSpec", change.after))
+        _add_processor(database, network, cast("ProcessorSpec", change.after), first)
     elif change.action == "update":
-        _update_processor(database, network, change)
+        _update_processor(database, network, change, first)
     else:
         _delete(database, ProcessorRow, network, change.name)
         remove_lock(database, network, change.name)
 
 
-def _add_processor(database: Database, network: str, spec: ProcessorSpec) -> None:
+def _add_processor(database: Database, network: str, spec: ProcessorSpec, first: Desired) -> None:
     row = identity(database) | {
         "network": network,
         "name": spec.name,
@@ -133,7 +138,7 @@ def _add_processor(database: Database, network: str, spec: ProcessorSpec) -> Non
         "generation": 1,
         "restarts": 0,
         "network_version": new_version(database, network, spec),
-        "requested_status": _first_request(database, network, spec),
+        "requested_status": _first_request(database, network, spec, first),
         "status": ProcessorStatus.READY if spec.enabled else ProcessorStatus.STOPPED,
         "error": "",
         "deployed_concurrency": 0,
@@ -164,18 +169,20 @@ def new_version(database: Database, network: str, spec: ProcessorSpec) -> int:
     return int(rows[0][0]) if rows else 0
 
 
-def _first_request(database: Database, network: str, spec: ProcessorSpec) -> Desired:
+def _first_request(
+    database: Database, network: str, spec: ProcessorSpec, first: Desired
+) -> Desired:
     """Return the requested status of a new processor; a copy is paused or stopped with its user."""
     if not spec.enabled:
         return Desired.STOPPED
-    if spec.original is None:
-        return Desired.RUNNING
+    if spec.original is None or first is not Desired.RUNNING:
+        return first
     user = exactly(ProcessorRow, network=network, name=spec.original.user)
     rows = select(database, [ProcessorRow.requested_status], *user)
     return Desired(rows[0][0]) if rows else Desired.RUNNING
 
 
-def _update_processor(database: Database, network: str, change: Change) -> None:
+def _update_processor(database: Database, network: str, change: Change, first: Desired) -> None:
     spec = cast("ProcessorSpec", change.after)
     values: dict[str, Any] = {"spec": structs.replace(spec, sockets=())}
     if change.restarts:
@@ -192,7 +199,7 @@ def _update_processor(database: Database, network: str, change: Change) -> None:
     )
 
     if "enabled" in change.fields:
-        desired = Desired.RUNNING if spec.enabled else Desired.STOPPED
+        desired = first if spec.enabled else Desired.STOPPED
         request_processor(database, network, spec.name, desired)
 
 
@@ -365,7 +372,6 @@ def _delete(database: Database, table: Any, network: str, name: str) -> None:
 
 _WRITERS: dict[str, Callable[[Database, str, Change], None]] = {
     "network": _network,
-    "processor": _processor,
     "socket": _socket,
     "plug": _plug,
     "agent": _agent,

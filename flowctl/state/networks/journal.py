@@ -344,6 +344,8 @@ class Journal(Repository):
             name: status
             for name, status in desired.requested.items()
             if held.get(name, Desired.REMOVED) not in (Desired.REMOVED, status)
+            # A processor that the spec has just added or enabled stays paused with its network.
+            and (status is not Desired.RUNNING or held[name] == present.requested.get(name))
         }
 
         gates = dict(desired.gates.items() - present.gates.items())

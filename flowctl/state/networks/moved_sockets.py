@@ -20,9 +20,10 @@ from flowctl.model.addresses import (
     queue_of,
     queue_prefix,
 )
-from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.flow import NetworkSpec, SocketSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.states import ACTIVE, CallStatus
+from flowctl.planning import kept_pauses
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import meeting_plugs, moves, renamed_gathers, renames
 from flowctl.state.db.database import Database
@@ -59,17 +60,24 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     _prepare(database, changes, as_of)
     removes = changes.of("socket", "remove")
     paused = socket_pauses.paused_names(database, network) if removes else set()
+    may_start_calls = removes or kept_pauses.starting_processors(changes)
+    requests = socket_pauses.processor_requests(database, network) if may_start_calls else {}
+    held = kept_pauses.held_processors(requests, changes)
 
     for change in first:
-        carry_out(database, network, change)
+        carry_out(database, network, change, held)
     for old, new in moved.items():
         _move(database, network, old, new)
     for change in _after_moves(changes, moved):
         if change not in first:
-            carry_out(database, network, change)
+            carry_out(database, network, change, held)
 
     if changes.of("plug", "remove") or changes.of("socket", "remove"):
-        _record_others(database, changes, moved, paused)
+        target = flow_queries.spec(database, network)
+        _record_others(database, changes, moved, target)
+        still_paused = {moved[name] for name in paused if name in moved}
+        for name in kept_pauses.paused_successors(requests, paused, changes, target) - still_paused:
+            socket_pauses.write_pause(database, network, name, paused=True)
     name_changes.confirm_names(database, network)
 
     added = {change.name for change in changes.of("socket", "add")} - {*moved.values()}
@@ -143,17 +151,15 @@ def _identify(
 
 
 def _record_others(
-    database: Database, changes: Changes, moved: dict[str, str], paused: set[SocketName]
+    database: Database, changes: Changes, moved: dict[str, str], target: NetworkSpec
 ) -> None:
-    """Record the new names of plugs, and of sockets that merge into another, with their pause."""
+    """Record the new names of plugs, and of sockets that merge into another."""
     network = changes.network
-    for old, new in renames(changes, flow_queries.spec(database, network)).items():
+    for old, new in renames(changes, target).items():
         if old not in moved:
             name_changes.rename(
                 database, named_queue(network, old), named_queue(network, new), merges=True
             )
-            if old in paused:
-                socket_pauses.write_pause(database, network, new, paused=True)
 
 
 def _move(database: Database, network: str, old: str, new: str) -> None:
