@@ -1,8 +1,7 @@
 """The folder that the tasks of a network have on this host for their own files. Nothing removes it.
 
 It is named by the ID of the network, so that paths which tasks have stored stay valid after a
-rename. A link with the name of the network leads to it, for users, and for a network that is
-created again.
+rename. A link with the name of the network leads to it, for users.
 """
 
 import os
@@ -78,17 +77,26 @@ def _has_entries(folder: Path) -> bool:
 
 
 def _create(control: Control, folder: Path, link: Path) -> None:
-    """Create a folder, or take over that of a deleted network with the same name.
+    """Create a folder, or take over that of a deleted network that has returned with a new ID.
 
-    A copy in an environment begins empty: the preview before it was deleted with all its data.
+    That is a network which 0.9.0 has deleted, and whose name no other network has had.
     """
-    existing = {network.id for network in control.store.flows.networks()}
+    store = control.store
+    existing = {network.id for network in store.flows.networks()}
+    is_left = link.is_symlink() and link.is_dir() and link.readlink().name not in existing
+
     with suppress(FileExistsError):  # by the build of another processor
-        is_left = link.is_symlink() and link.is_dir() and link.readlink().name not in existing
-        if is_left and not control.store.environments.of(link.name):
+        if is_left and not _may_be_another_network(control, link.name):
             folder.symlink_to(link.resolve().name)
         else:
             folder.mkdir()
+
+
+def _may_be_another_network(control: Control, name: str) -> bool:
+    """Return whether several networks may have had a name; an erased copy leaves no trace."""
+    store = control.store
+    is_reused = store.renaming.history().of_network(name) or store.flows.name_taken_at(name)
+    return bool(is_reused or store.environments.of(name))
 
 
 def _link(link: Path, folder: Path) -> None:

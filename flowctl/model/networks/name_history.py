@@ -24,7 +24,7 @@ from msgspec import Struct
 
 from flowctl.model.addresses import QueueName, live_queue, queue_prefix
 
-_RETURN = "#before-"
+_MARK = "#"
 
 
 class NameChange(Struct, frozen=True, kw_only=True):
@@ -40,19 +40,14 @@ class NameChange(Struct, frozen=True, kw_only=True):
     0.5.0.
     """
 
-    @property
-    def first_undone(self) -> tuple[QueueName, int] | None:
-        """The arguments of `return_mark`, if `old` is such a mark."""
-        prefix, sign, seq = self.old.rpartition(_RETURN)
-        return (QueueName(prefix), int(seq)) if sign else None
 
+def key_mark(prefix: QueueName, first_undone: int = 0) -> str:
+    """Return the `old` of a change that covers no name, and concerns only the keys of a network.
 
-def return_mark(prefix: QueueName, seq: int) -> str:
-    """Return the `old` of a change by which a deleted network returns; it covers no name.
-
-    The changes from `seq` on concerned other networks, and do not count for its keys.
+    A new network has taken the name of a deleted one. Or, with `first_undone`, a deleted network
+    has returned, and the changes from that number on concerned other networks.
     """
-    return f"{prefix}{_RETURN}{seq}"
+    return f"{prefix}{_MARK}{first_undone}"
 
 
 class Span(NamedTuple):
@@ -178,12 +173,15 @@ class NameHistory:
 
         If another object had that name before, a number distinguishes the two.
         """
-        first_undone = inf
+        first_undone: float = inf
         for change in reversed(self.changes):
             if change.seq >= first_undone:
                 continue
-            if (mark := change.first_undone) and covers(mark[0], name):
-                first_undone = mark[1]
+
+            prefix, _, mark = change.old.partition(_MARK)
+            if mark and covers(prefix, name):
+                if not (first_undone := int(mark)):
+                    return f"{name}#{change.seq}"
                 continue
 
             is_followed = bool(change.new) and change.keeps_keys
@@ -193,6 +191,11 @@ class NameHistory:
             elif (is_followed or is_added) and covers(change.old, name):
                 return f"{name}#{change.seq}"
         return name
+
+    def of_network(self, network: str) -> list[NameChange]:
+        """Return the changes that gave the name of a network to another one, or took it away."""
+        prefix = queue_prefix(network)
+        return [one for one in self.changes if prefix in (one.old.partition(_MARK)[0], one.new)]
 
     def network_scope(self, network: str) -> str:
         """Return the same as `key_scope` for a network."""

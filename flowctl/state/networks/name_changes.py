@@ -6,7 +6,7 @@ gets the new name at once; messages at the broker and timers are moved afterward
 
 Names are those of queues. One that ends with a dot stands for all that begin with it: `shop.` for a
 network, `shop.price.` for a processor. A row renames `old` to `new`; with an empty `new`, another
-object has taken the name, or a deleted network has returned (`return_mark`).
+object has taken the name, or `old` is a `key_mark`.
 """
 
 from datetime import datetime
@@ -39,7 +39,7 @@ from flowctl.model.networks.name_history import (
     NameHistory,
     SocketNames,
     Span,
-    return_mark,
+    key_mark,
 )
 from flowctl.model.states import CallStatus
 from flowctl.state.db.advisory_locks import lock_held_calls, lock_socket_names
@@ -163,15 +163,14 @@ def take(database: Database, name: QueueName) -> str:
 
 def renew_keys(database: Database, network: str) -> None:
     """Give a new network other key scopes than all earlier networks of its name."""
-    _write(database, network, queue_prefix(network), "", keeps_keys=False)
+    _write(database, network, key_mark(queue_prefix(network)), "", keeps_keys=False)
 
 
 def return_keys(database: Database, network: str, as_of: datetime) -> None:
     """Give a network that returns the key scopes that its name had at a time."""
-    prefix = queue_prefix(network)
-    changes = history(database).changes
-    if later := [one.seq for one in changes if one.at > as_of and prefix in (one.old, one.new)]:
-        _write(database, network, return_mark(prefix, later[0]), "", keeps_keys=True)
+    changes = history(database).of_network(network)
+    if later := [change.seq for change in changes if change.at > as_of]:
+        _write(database, network, key_mark(queue_prefix(network), later[0]), "", keeps_keys=True)
 
 
 def confirm_names(database: Database, network: str) -> None:

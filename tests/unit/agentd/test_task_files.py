@@ -14,7 +14,7 @@ from flowctl.planning import written_copies as findings
 from flowctl.services.control import Control, open_control
 from flowctl.services.editing import copies
 from flowctl.services.local import private_instances
-from flowctl.services.networks import renaming
+from flowctl.services.networks import networks, renaming, undo
 from tests.support.projects import write
 from tests.unit.agentd.test_environments import Later
 from tests.unit.services.test_service_projects import TASKS, apply, built
@@ -141,9 +141,14 @@ def test_the_lasting_folder_belongs_to_its_network(control: Control, project: Pa
     copies.copy_network(me, "renamed", "n")
     second = built(control).files
     assert second != first
-    control.store.flows.delete_network("n")
+    networks.delete(me, "n")
+    deletion = control.store.journal.entries()[0]
     apply(control, project)
     assert built(control).files not in (first, second)
+
+    networks.delete(me, "n")
+    undo.undo(me, deletion.id)
+    assert built(control).files == second
     prune(set(), settings=control.settings, clock=MUCH_LATER)
     assert Path(first).is_dir()
 
