@@ -413,8 +413,7 @@ def test_a_plan_counts_what_stays_and_warns_of_a_changed_priority(stage):
     changed = structs.replace(spec, processors=processors, plugs=(GATHER,))
     changes = diff(spec, changed)
     assert affected.count_left_behind(control, changes, changed) == {stage.plug: 2}
-    (warning,) = affected.rule_warnings(control, changes)
-    assert warning.startswith("b.work gets another priority while it has 3 queued messages")
+    assert list(affected.reordered(control, changes)) == []  # it promises no order
 
 
 def test_held_calls_of_a_removed_socket_count_although_another_network_sends_to_it(stage):

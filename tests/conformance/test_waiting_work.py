@@ -20,11 +20,12 @@ from tests.support import stores
 
 OLD, KEPT = "shop.tasks.old", "shop.tasks.kept"
 PLUG = "tasks.old -> tasks.kept"
+ONE_AT_A_TIME = {"limit": {"concurrency": 1}}
 
 
-def shop(*tasks: str, plugs: tuple[str, ...] = ()) -> Recipe:
+def shop(*tasks: str, plugs: tuple[str, ...] = (), **keys: object) -> Recipe:
     code = "".join(f"def {task}(x): return x\n" for task in ("kept", "old", "new"))
-    processor = {"source": {"code": code}, "sockets": {task: task for task in tasks}}
+    processor = {"source": {"code": code}, "sockets": dict.fromkeys(tasks, keys)}
     values = {"network": "shop", "processors": {"tasks": processor}, "plugs": list(plugs)}
     return from_values(values, "shop.yaml")
 
@@ -115,3 +116,15 @@ def test_a_call_without_its_task_is_an_error_until_it_is_moved(control: Control)
 
     queues.move(control, OLD, "shop.tasks.new", [])
     assert errors(control) == []
+
+
+@pytest.mark.slow
+def test_queued_calls_stop_another_priority_only_if_they_keep_an_order(control: Control) -> None:
+    send(control, "kept")
+    release(control, shop("kept", priority="low"))
+    release(control, shop("kept", priority="low", **ONE_AT_A_TIME))
+
+    with pytest.raises(Refused, match="1 queued message, so later calls could overtake"):
+        release(control, shop("kept", priority="high", **ONE_AT_A_TIME))
+    release(control, shop("kept", priority="high", **ONE_AT_A_TIME), force=True)
+    assert control.store.flows.socket("tasks.kept", "shop").spec.priority == "high"

@@ -109,7 +109,7 @@ AllowOlder = Annotated[
 Force = Annotated[
     bool,
     typer.Option(
-        "--force", help="Remove tasks and plugs even if work waits for them; it stays waiting."
+        "--force", help="Make a change that is refused because of waiting work or a former name."
     ),
 ]
 Strict = Annotated[

@@ -251,8 +251,8 @@ def without_removed(
     return recipe
 
 
-def futile_overrides(document: Node, inheritance: Inheritance) -> Iterator[str]:
-    """Yield a warning for each `!override` at the top level that belongs in a processor."""
+def check_overrides(document: Node, inheritance: Inheritance, notes: Notes) -> None:
+    """Report each `!override` at the top level that belongs in a processor."""
     for key in ("env", "env_file"):
         number = inheritance.dropped.get((key,))
         node = child(document, key)
@@ -262,10 +262,12 @@ def futile_overrides(document: Node, inheritance: Inheritance) -> Iterator[str]:
             path = ("processors", entry.key, key)
             first = inheritance.first_file(path)
             if first is not None and max(first, inheritance.last_drop(path)) < number:
-                yield (
-                    f"{node.position.source}:{node.position.line}: {OVERRIDE} at the top level "
-                    f"replaces nothing, and {entry.key} keeps its `{key}`; "
-                    f"write it under processors.{entry.key}"
+                notes.add(
+                    key,
+                    f"{OVERRIDE} at the top level replaces nothing, "
+                    f"and {entry.key} keeps its `{key}`",
+                    f"write it under processors.{entry.key}",
+                    position=node.position,
                 )
 
 

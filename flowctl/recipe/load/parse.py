@@ -32,8 +32,8 @@ from flowctl.recipe.load.layers import Layer
 from flowctl.recipe.load.merging import (
     Merger,
     Removal,
+    check_overrides,
     check_refinements,
-    futile_overrides,
     without_removed,
 )
 from flowctl.recipe.load.read import plain_value
@@ -96,7 +96,8 @@ class Parsed:
     """The position of each path."""
     plug_paths: Mapping[str, str]
     """The path of each plug, by its name."""
-    warnings: tuple[str, ...]
+    undefined: Mapping[str, str]
+    """A sentence for each `${NAME}` that has stayed as text."""
 
 
 def parse(
@@ -195,13 +196,13 @@ def parse_layers(
         expand_networks(built.spec, networks, notes, plug_paths=built.plug_paths)
         check_crossings(built.spec, networks, notes, plug_paths=built.plug_paths)
 
+    check_overrides(document, inheritance, notes)
     if problems := [problem for problem in notes.in_order() if problem.message not in accepted]:
         raise _error(problems, layers, variables)
 
     plug_paths = dict(zip(map(plug_name, built.spec.plugs), built.plug_paths, strict=True))
-    warnings = variables.warnings(document, [layer.source for layer in layers if layer.text])
-    warnings += futile_overrides(document, inheritance)
-    return Parsed(in_order(built.spec), document, notes.positions, plug_paths, tuple(warnings))
+    undefined = variables.undefined(document, [layer.source for layer in layers if layer.text])
+    return Parsed(in_order(built.spec), document, notes.positions, plug_paths, undefined)
 
 
 def _only_variables(layers: Sequence[Layer]) -> list[MappingNode]:

@@ -34,7 +34,7 @@ _IN_PROGRAMS = re.compile(
 """The paths of code and commands, which have variables of their own."""
 _MOST_INSERTED = 1 << 20
 """Characters that variables may insert, over all references."""
-_MOST_WARNINGS = 20
+_MOST_UNDEFINED = 20
 
 
 @dataclass(frozen=True)
@@ -77,21 +77,18 @@ class Variables:
             self._notes.add("variables", message, position=(self._table or document).position)
         return replace(document, entries=entries)
 
-    def warnings(self, document: Node, files: Collection[str]) -> list[str]:
-        """Return a sentence for each undefined variable that `files` put into a document."""
+    def undefined(self, document: Node, files: Collection[str]) -> dict[str, str]:
+        """Return a sentence for each undefined reference that `files` put into a document."""
         positions: dict[str, Position] = {}
         for path, scalar in scalars_in(document) if self._undefined else ():
             is_exempt = path.startswith("variables.") or _IN_PROGRAMS.fullmatch(path)
             if scalar.position.source in files and not is_exempt:
                 for reference in self._undefined.get(scalar.position, ()):
                     positions.setdefault(reference, scalar.position)
-        sentences = [
-            f"{position.source}:{position.line}: {self._explain(reference)}"
-            for reference, position in list(positions.items())[:_MOST_WARNINGS]
-        ]
-        if len(positions) > _MOST_WARNINGS:
-            sentences.append(f"{len(positions) - _MOST_WARNINGS:,} more variables are not defined")
-        return sentences
+        return {
+            reference: f"{position.source}:{position.line}: {self._explain(reference)}"
+            for reference, position in list(positions.items())[:_MOST_UNDEFINED]
+        }
 
     def cause(self, position: Position) -> str:
         """Return the undefined variable that may make the value at a position invalid, in words."""
@@ -175,7 +172,7 @@ class Variables:
         return self._expand_scalar(node, self._values)
 
     def _expand_scalar(self, node: Scalar, values: Mapping[str, Scalar], own: str = "") -> Scalar:
-        """Insert values; the variable `own` may stand for its own reference, without a warning."""
+        """Insert values; the variable `own` may stand for its own reference, which is then text."""
         if "${" not in node.text:
             return node
         self._undefined[node.position] = list(dict.fromkeys(self._left_in(node, values, own)))
@@ -199,7 +196,7 @@ class Variables:
     def _left_in(self, node: Scalar, values: Mapping[str, Scalar], own: str) -> Iterator[str]:
         for name in dict.fromkeys(_REFERENCE.findall(node.text)):
             if name in values:
-                yield from self._undefined.get(values[name].position, ())[:_MOST_WARNINGS]
+                yield from self._undefined.get(values[name].position, ())[:_MOST_UNDEFINED]
             elif name != own or node.text != f"${{{own}}}":
                 yield f"${{{name}}}"
         yield from (match[0] for match in _OF_SHELLS.finditer(node.text))

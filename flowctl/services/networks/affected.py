@@ -22,6 +22,7 @@ from flowctl.model.addresses import (
     resolve_reference,
     short_name_of,
     socket_name,
+    socket_of,
     split_queue,
     with_processor,
 )
@@ -56,8 +57,6 @@ def rule_warnings(control: Control, changes: Changes) -> Iterator[str]:
     """Yield a warning for each changed rule that cannot carry its waiting work over."""
     yield from _join_warnings(control, changes)
     yield from _queue_limit_warnings(control, changes)
-    with suppress(BrokerUnavailable):
-        yield from _priority_warnings(control, changes)
 
 
 def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) -> Iterator[str]:
@@ -123,11 +122,12 @@ def _queue_limit_warnings(control: Control, changes: Changes) -> Iterator[str]:
             )
 
 
-def _priority_warnings(control: Control, changes: Changes) -> Iterator[str]:
-    """Yield a warning for each queue with messages whose default priority changes.
+def reordered(control: Control, changes: Changes) -> Iterator[tuple[str, str]]:
+    """Yield a sentence and a remedy for each queue whose calls would lose their promised order.
 
-    Each priority has a separate part of the queue.
+    That follows from another default priority, because each has a separate part of the queue.
     """
+    flows = control.store.flows
     for change in changes.changes:
         before = change.before
         after = change.after
@@ -139,14 +139,22 @@ def _priority_warnings(control: Control, changes: Changes) -> Iterator[str]:
             continue
 
         name = _present_queue(changes, named_queue(changes.network, change.name))
-        plugs = control.store.flows.plugs(changes.network)
+        target = before.target if isinstance(before, PlugSpec) else socket_of(name)
+        sockets = flows.sockets(changes.network)
+        if not any(socket.name == target and socket.spec.keeps_order for socket in sockets):
+            continue
+
+        plugs = flows.plugs(changes.network)
         queue_names = [name, *(plug.queue for plug in plugs if plug.spec.target == change.name)]
-        if count := sum(depth.ready for depth in backlog.due_depths(control, queue_names).values()):
-            yield (
+        count = 0
+        with suppress(BrokerUnavailable):
+            count = sum(depth.ready for depth in backlog.due_depths(control, queue_names).values())
+        if count:
+            sentence = (
                 f"{change.name} gets another priority while it has "
-                f"{plural(count, 'queued message')};"
-                " later messages of the same priority may run before them, also under a limit"
+                f"{plural(count, 'queued message')}, so later calls could overtake these"
             )
+            yield sentence, "make this change when the queue is empty"
 
 
 def _join_warnings(control: Control, changes: Changes) -> Iterator[str]:

@@ -19,44 +19,46 @@ _MOST_CHECKED = 5_000
 
 
 def warnings(control: Control, changes: Changes) -> Iterator[str]:
-    """Yield the warnings for events that change or are removed."""
-    for change in changes.of("socket"):
+    """Yield the warnings for events whose type changes."""
+    for socket, before, after in _changed_events(changes):
+        if before.schemas != after.schemas:
+            with suppress(StateDenied):
+                yield from _of_new_type(control, socket, after)
+
+
+def unmatched(control: Control, changes: Changes) -> Iterator[tuple[str, str]]:
+    """Yield a sentence and a remedy for each event whose waits would miss their events."""
+    for socket, before, after in _changed_events(changes):
+        if before.named_by == after.named_by:
+            continue
+
+        kept = waits = 0
+        with suppress(StateDenied):
+            kept, waits = (_count_held(control, side) for side in socket_pair(socket))
+        if kept or waits:
+            sentence = (
+                f"new events of {socket_of(socket)} are named by {after.named_by}, but "
+                f"{plural(waits, 'open wait')} and {plural(kept, 'kept event')} keep their names "
+                f"by {before.named_by}"
+            )
+            yield sentence, "declare a second event, and remove this one when no wait is left"
+
+
+def _changed_events(changes: Changes) -> Iterator[tuple[QueueName, SocketSpec, SocketSpec]]:
+    for change in changes.of("socket", "update"):
         before, after = (
             spec if isinstance(spec, SocketSpec) and spec.named_by else None
             for spec in (change.before, change.after)
         )
-        socket = named_queue(changes.network, change.name)
-        if before:
-            with suppress(StateDenied):
-                yield from _of_event(control, socket, before, after)
+        if before and after:
+            yield named_queue(changes.network, change.name), before, after
 
 
-def _of_event(
-    control: Control, socket: QueueName, before: SocketSpec, after: SocketSpec | None
-) -> Iterator[str]:
-    name = socket_of(socket)
+def _of_new_type(control: Control, socket: QueueName, after: SocketSpec) -> Iterator[str]:
     kept, waits = (_count_held(control, side) for side in socket_pair(socket))
-
-    if after is None:
-        if kept or waits:
-            yield (
-                f"removing the event {name} ends {plural(waits, 'open wait')} without a result,"
-                f" and drops {plural(kept, 'kept event')}; see them with `flowctl ls waits`"
-            )
-        return
-
-    if before.named_by != after.named_by and (kept or waits):
-        yield (
-            f"new events of {name} are named by {after.named_by}, but {plural(waits, 'open wait')}"
-            f" and {plural(kept, 'kept event')} keep their names by {before.named_by}"
-        )
-
-    if before.schemas == after.schemas:
-        return
-
     if waits:
         yield (
-            f"the type of the event {name} changes with {plural(waits, 'open wait')};"
+            f"the type of the event {socket_of(socket)} changes with {plural(waits, 'open wait')};"
             " the steps after them must accept the new type"
         )
     if kept:

@@ -1,17 +1,10 @@
-"""The rights that applying a plan needs."""
+"""The rights that applying a plan needs in other networks."""
 
 from flowctl.model.addresses import has_network, network_in
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import PlugSpec
 from flowctl.recipe.changes.diff import Changes
 from flowctl.services.control import Control
-from flowctl.services.networks.plans import Plan
-
-
-def check_network(control: Control, planned: Plan) -> None:
-    """Check the right to change the network itself."""
-    if not planned.is_reversal:
-        control.may_write(Right.DEVELOP, planned.changes.network)
 
 
 def check_links(control: Control, changes: Changes) -> None:

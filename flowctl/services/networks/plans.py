@@ -29,7 +29,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """Number of messages in each queue that loses its consumer; they stay there."""
     origin: Origin = Origin.EDIT
     is_forced: bool = False
-    """Whether it may remove sockets and plugs for which work still waits."""
+    """Whether it may do what `waiting_work.py` and `risky_changes.py` refuse."""
     is_reversal: bool = False
     """Whether it is an undo or a redo, which needs the rights of the change that it reverses."""
     affected: tuple[AffectedWork, ...] = ()

@@ -72,7 +72,9 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     blobs: dict[str, bytes] = {}
     """The files of its projects, which a plan has read and `apply` stores."""
     warnings: tuple[str, ...] = ()
-    """About undefined variables, and about what the import of the application has shown."""
+    """About the types of an `App`, or about what the import of an application has shown."""
+    undefined_variables: dict[str, str] = {}
+    """A sentence for each `${NAME}` that has stayed as text."""
     notes: tuple[str, ...] = ()
     """Harmless findings of the import of the application."""
     result_seconds: float = 0.0
@@ -223,7 +225,7 @@ def from_layers(
         resumed=parse.resumed_sockets(parsed.document),
         app_canaries=_app_canaries(layers, spec),
         has_pages=child(parsed.document, "pages") is not None,
-        warnings=parsed.warnings,
+        undefined_variables=dict(parsed.undefined),
     )
 
 

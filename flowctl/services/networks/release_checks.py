@@ -29,6 +29,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.sources.planned_code import Origin
+lazy from flowctl.recipe.load.dump import dump
 lazy from flowctl.services import change_log
 lazy from flowctl.services.access import former_rights, secret_values
 lazy from flowctl.services.cluster import connections
@@ -54,6 +55,7 @@ lazy from flowctl.services.networks import (
     refused_processors,
     renamed_queues,
     reserved_names,
+    risky_changes,
     waiting_work,
     webhook_addresses,
     withdrawn_code,
@@ -70,7 +72,7 @@ class Request(Struct, frozen=True, kw_only=True):
     within: float = 0.0
     allow_older: bool = False
     force: bool = False
-    """Whether it may remove sockets and plugs for which work still waits."""
+    """Whether it may do what `waiting_work.py` and `risky_changes.py` refuse."""
     was_overtaken: bool = False
     """Whether another commit has come between an earlier plan and its transaction."""
 
@@ -104,6 +106,8 @@ class Refuses(Struct, frozen=True):
     """Raises if a plan may not or cannot be applied."""
 
     run: Callable[[Control, Plan], None]
+    spares_undo: bool = False
+    """Whether an undo or a redo is exempt, because it returns to a state that was accepted."""
 
 
 class Notes(Struct, frozen=True):
@@ -145,10 +149,6 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
         lambda control, plan: affected_schedules.deletion_warnings(control, plan.changes.network),
         when=_is_new_network,
     ),
-    Warns(
-        lambda control, plan: renamed_queues.former_name_warnings(control, plan.changes.network),
-        when=_is_new_network,
-    ),
     # Whether stored values fit the new code.
     Warns(
         lambda control, plan: changed_events.warnings(control, plan.changes),
@@ -170,6 +170,7 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
     OfNetworks(lambda control, plans: _with_connection_warnings(control, plans)),
     OfNetworks(lambda control, plans: linked_joins.review(control, plans)),
     OfNetworks(lambda _control, plans: [_with_missing_variables(plan) for plan in plans]),
+    OfNetworks(lambda _control, plans: [_with_undefined_variables(plan) for plan in plans]),
     # Commits, canaries and capacity.
     OfRelease(
         lambda control, plans, request: [
@@ -198,13 +199,18 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
         ]
     ),
     # What the transaction does not check itself.
-    Refuses(lambda control, plan: plan_rights.check_network(control, plan)),
-    Refuses(lambda control, plan: environment_plans.check(control, plan.recipe, plan.changes)),
+    Refuses(
+        lambda control, plan: control.may_write(Right.DEVELOP, plan.changes.network),
+        spares_undo=True,
+    ),
+    Refuses(
+        lambda control, plan: environment_plans.check(control, plan.recipe, plan.changes),
+        spares_undo=True,
+    ),
     Refuses(lambda control, plan: plan_rights.check_links(control, plan.changes)),
     Refuses(lambda control, plan: pinned_containers.check_engines(control, plan.recipe.spec)),
     Refuses(lambda control, plan: linked_joins.check_edit(control, plan)),
     Refuses(lambda _control, plan: old_pythons.check(plan.changes)),
-    Refuses(lambda _control, plan: reserved_names.check(plan)),
     Refuses(
         lambda control, plan: (
             kept_results.check(control, seconds)
@@ -212,8 +218,10 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
             else None
         )
     ),
+    Refuses(lambda _control, plan: reserved_names.check(plan), spares_undo=True),
     Refuses(lambda control, plan: foreign_queues.check(control, plan.changes)),
     Refuses(lambda control, plan: waiting_work.check(control, plan)),
+    Refuses(lambda control, plan: risky_changes.check(control, plan)),
     # What is left to do.
     Notes(lambda _control, plan: applied_notes.of_waiting_messages(plan)),
     Notes(lambda control, plan: environment_plans.notes(control, plan.recipe, plan.changes)),
@@ -265,7 +273,8 @@ def enforce(control: Control, planned: Plan) -> None:
     planned.refuse()
     if not planned.is_checked:
         for check in _checks(Refuses):
-            check.run(control, planned)
+            if not (planned.is_reversal and check.spares_undo):
+                check.run(control, planned)
 
 
 def notes(control: Control, planned: Plan) -> tuple[str, ...]:
@@ -312,6 +321,17 @@ def _with_missing_variables(planned: Plan) -> Plan:
     if not (missing := planned.recipe.missing_variables):
         return planned
     return planned.with_refusal(missing_variables.refusal(missing, is_app=planned.words is OF_APPS))
+
+
+def _with_undefined_variables(planned: Plan) -> Plan:
+    """Refuse a `${NAME}` that stays as text; an export has those that the network has already."""
+    undefined = planned.recipe.undefined_variables
+    stored = dump(planned.stable) if undefined and planned.stable else ""
+    for reference, sentence in undefined.items():
+        if reference not in stored:
+            message, _, remedy = sentence.partition("; ")
+            planned = planned.with_refusal(InvalidInput(message, remedy=remedy))
+    return planned
 
 
 def _with_connection_warnings(control: Control, plans: Sequence[Plan]) -> list[Plan]:

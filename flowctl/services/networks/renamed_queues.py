@@ -140,8 +140,8 @@ def renaming_notes(changes: Changes, spec: NetworkSpec) -> list[str]:
     )
 
 
-def former_name_warnings(control: Control, network: str) -> list[str]:
-    """Return a warning if a new network takes the former name of one that exists."""
+def second_network(control: Control, network: str) -> list[tuple[str, str]]:
+    """Return a sentence and a remedy if a new network takes the former name of one that exists."""
     present = name_in_prefix(control.store.renaming.history().present(queue_prefix(network)))
     if present == network or present not in {
         known.name for known in control.store.flows.networks()
@@ -150,7 +150,7 @@ def former_name_warnings(control: Control, network: str) -> list[str]:
     noun = words(control, present).network
     danger = f"this adds a second {noun}, and schedules will fire in both"
     remedy = f"to change the first, name it {present} in your recipe or App"
-    return [f"{noun} {network} was renamed to {present}: {danger}; {remedy}"]
+    return [(f"{noun} {network} was renamed to {present}: {danger}", remedy)]
 
 
 def order_warnings(control: Control, since: datetime) -> list[str]:

@@ -31,9 +31,6 @@ _OWN_QUEUES = ("delay", "leader", "lost", "probe")
 
 def check(planned: Plan) -> None:
     """Raise `Refused` if a plan gives a queue a name that has a second meaning."""
-    if planned.is_reversal:
-        return
-
     kept = (
         _refusals(planned.stable) if planned.stable and planned.origin is not Origin.RECIPE else {}
     )

@@ -82,6 +82,7 @@ def reload(control: Control, content: bytes, source: str = "FILE") -> list[Plan]
             checkout=old.recipe.checkout,
             environment=environment,
             app_canaries=old.recipe.app_canaries,
+            undefined_variables=old.recipe.undefined_variables,
             missing_variables=old.recipe.missing_variables,
         )
         fresh = recipes.plan(control, recipe, origin=Origin.VERSION)

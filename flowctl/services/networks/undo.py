@@ -48,7 +48,6 @@ lazy from flowctl.services import change_log
 lazy from flowctl.services.cluster import socket_pauses
 lazy from flowctl.services.networks import (
     affected,
-    environment_plans,
     release_checks,
     renamed_queues,
     renaming,
@@ -434,7 +433,7 @@ def _reverse_network_change(control: Control, entry: Entry, *, is_redo: bool, fo
     revision = control.store.revision()
     planned = _plan(control, entry, is_redo=is_redo)
     _refuse_invalid(control, entry, planned, verb=verb, force=force)
-    release_checks.enforce(control, _as_plan(control, planned, force=force))
+    release_checks.enforce(control, _as_plan(planned, force=force))
 
     def work() -> tuple[None, Entry]:
         _refuse_concurrent(control, entry)
@@ -454,11 +453,10 @@ def _reverse_network_change(control: Control, entry: Entry, *, is_redo: bool, fo
     renamed_queues.follow_changes(control, planned.changes)
 
 
-def _as_plan(control: Control, planned: _UndoPlan, *, force: bool) -> Plan:
+def _as_plan(planned: _UndoPlan, *, force: bool) -> Plan:
     """Return an undo or a redo in the form that the checks take."""
-    environment = environment_plans.of_name(control, planned.spec.name)
     return Plan(
-        recipe=Recipe(spec=planned.spec, source="", environment=environment),
+        recipe=Recipe(spec=planned.spec, source=""),
         revision=None,
         changes=planned.changes,
         waiting={},  # `_refuse_invalid` counts them, with the dead letters

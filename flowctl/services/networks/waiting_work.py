@@ -19,7 +19,7 @@ from flowctl.recipe.changes.diff import Changes
 from flowctl.services.control import Control
 from flowctl.services.networks.plans import Plan
 from flowctl.services.sources.planned_code import Origin
-lazy from flowctl.services.networks import affected, affected_schedules
+lazy from flowctl.services.networks import affected, affected_schedules, risky_changes
 lazy from flowctl.services.networks.networks import waiting_text
 lazy from flowctl.services.queues import needed_steps
 
@@ -53,8 +53,9 @@ def check(control: Control, planned: Plan) -> None:
 
 
 def forced(control: Control, planned: Plan) -> Plan:
-    """Return a plan that may leave work behind, with a notice of that work."""
-    for text in warnings(control, planned, planned.changes):
+    """Return a plan that may leave work behind, with a notice of that work and of other risks."""
+    risks = [sentence for sentence, _ in risky_changes.risks(control, planned)]
+    for text in (*warnings(control, planned, planned.changes), *risks):
         planned = planned.with_notice(text)
     return replace(planned, is_forced=True)
 

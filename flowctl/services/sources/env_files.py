@@ -14,7 +14,7 @@ import json
 import os
 import re
 from collections import ChainMap
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -165,7 +165,7 @@ def plan(
             read[name] = values
             planned.compare(file, values, _protected(spec, file, from_shell), stored.get(name, ""))
             if name in stored and name in planned.changed:
-                planned.warnings += _empty_parts(file)
+                _refuse_incomplete([*warnings, *_empty_parts(file)])
 
     if warns:
         planned.warnings += _unused_by_builds(spec, read)
@@ -202,17 +202,24 @@ def _protected(spec: NetworkSpec, file: EnvFile, from_shell: list[str]) -> list[
 
 @ssh_calls.on_client
 def _empty_parts(file: EnvFile) -> list[str]:
-    """Return a warning for each value that contains an empty variable, such as a password."""
+    """Return a sentence for each value that contains an empty variable, such as a password."""
     ssh_calls.require_named((file.path, file.shell))
     text, source = _text_of(file)
     return [
         f"{name} in {source} contains {part}, which is empty in this shell; "
-        "this replaces the stored value"
+        f"set it, or write ${{{part}:-}}"
         for _, name, value, is_literal in _entries(text, source)
         if value and not (is_literal or _SOLE_REFERENCE.fullmatch(value))
         for part in _SOLE_REFERENCE.findall(value)
         if os.environ.get(part) == ""
     ]
+
+
+def _refuse_incomplete(sentences: Sequence[str]) -> None:
+    """Refuse to replace stored values with those that lack a variable, as in another shell."""
+    for sentence in sentences:
+        problem, _, remedy = sentence.rpartition("; ")
+        raise Refused(f"{problem}; that would replace the stored values", remedy=remedy)
 
 
 def _taken_from_shell(text: str, source: str) -> Iterator[str]:

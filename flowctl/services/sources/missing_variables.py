@@ -118,9 +118,8 @@ def _may_read(modules: Modules, given: Collection[str]) -> bool:
 
     root = modules.project.resolve()
     for module in list(sys.modules.values()):
-        file = getattr(module, "__dict__", {}).get("__file__")
-        is_source = isinstance(file, str) and file.endswith(".py")
-        if is_source and f"-packages{os.sep}" not in file and not _is_of_flowctl(module):
+        file = str(getattr(module, "__dict__", {}).get("__file__"))
+        if file.endswith(".py") and f"-packages{os.sep}" not in file and not _is_of_flowctl(module):
             with suppress(OSError):
                 path = Path(file)
                 if path.resolve().is_relative_to(root) and pattern.search(path.read_bytes()):

@@ -7,8 +7,9 @@ hosts run the same files. Equal files give the same snapshot.
 import os
 import platform
 import posixpath
+import re
 import sys
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import astuple
 from functools import cache
@@ -174,6 +175,7 @@ class ProjectCode:
         names = {os.path.basename(file.path) for file in env_files if file.path}  # noqa: PTH119
         self._warn(list(variable_scan.dotenv_warnings(modules, names)))
         if missing := sorted(file for file, content in contents.items() if content is None):
+            self._refuse_left_out_settings(source, modules, missing)
             ignored = _outermost_missing(missing[0], self.entries(source.snapshot))
             warning = (
                 f"the code imports {first_of(missing)}, which .gitignore or `exclude` leaves out "
@@ -181,6 +183,27 @@ class ProjectCode:
                 f'`exclude: ["!/{ignored}"]` to the source'
             )
             self._warn([printable(warning)])
+
+    def _refuse_left_out_settings(
+        self, source: Source, modules: Mapping[str, bytes], missing: Sequence[str]
+    ) -> None:
+        """Refuse an upload without a module such as `local_settings.py`, unless that is intended.
+
+        Its importer usually ignores the `ImportError`, so tasks would run with other settings.
+        """
+        for file in missing:
+            name = re.escape(Path(file).stem).encode()
+            star = re.compile(rb"(?m)^\s*from\s+(?:[\w.]*\.)?%b\s+import\s+\*" % name)
+            is_intended = any(Path(file).name in pattern for pattern in source.exclude)
+            if not is_intended and any(map(star.search, modules.values())):
+                ignored = _outermost_missing(file, self.entries(source.snapshot))
+                raise Refused(
+                    printable(f"the code imports all names of {file}, which is not uploaded"),
+                    remedy=printable(
+                        f'to upload it, add `exclude: ["!/{ignored}"]` to the source; '
+                        f'to run the tasks without it, add `exclude: ["/{file}"]`'
+                    ),
+                )
 
     def _imported_files(self, source: Source) -> set[str]:
         """Return the files of the project to which the imports in the text of its module lead."""

@@ -144,12 +144,17 @@ def test_a_processor_drops_only_what_it_inherits_from_earlier_files(
     assert value_at(merge(LIVE, *later), "mail.env") == expected
 
 
-def test_an_override_at_the_top_level_that_replaces_nothing_causes_a_warning() -> None:
+def test_an_override_at_the_top_level_that_replaces_nothing_is_refused() -> None:
     later = "env: !override {KEY: other}"
-    (warning,) = merge(BASE, later).warnings
-    assert warning.startswith("1.yaml:1: !override at the top level replaces nothing, and price")
-    assert not merge(LIVE, later).warnings
-    assert not merge(BASE, later + "\nprocessors: {price: {env: !override {A: a}}}").warnings
+    with pytest.raises(RecipeError) as error:
+        merge(BASE, later)
+    (problem,) = error.value.problems
+    assert problem.message.startswith("!override at the top level replaces nothing, and price")
+    assert (problem.source, problem.line) == ("1.yaml", 1)
+
+    assert value_at(merge(LIVE, later), "mail.env") == {"KEY": "other"}
+    own = later + "\nprocessors: {price: {env: !override {A: a}}}"
+    assert value_at(merge(BASE, own), "price.env") == {"A": "a", "KEY": "other"}
 
 
 def test_a_further_entry_with_shell_leaves_the_secret_of_the_first() -> None:
@@ -251,7 +256,7 @@ def test_values_from_outside_are_taken_as_they_are(
     assert value_at(parsed, "price.sockets.f.payload") == tag
     assert value_at(parsed, "price.concurrency") == size
     assert "${HOME}" in value_at(parsed, "price.source.code")
-    assert parsed.warnings == ()
+    assert not parsed.undefined
 
 
 @pytest.mark.parametrize("outside", [{}, {"shell": {"TAG": ""}}, {"given": {"tag": ""}}])
@@ -294,13 +299,13 @@ def test_an_undefined_variable_stays_as_text(
     processor = f"{{source: {{command: 'sh -c ${{X}}'}}, env: {{A: '{value}'}}}}"
     parsed = merge(f"network: shop\nvariables: {variables}\nprocessors: {{price: {processor}}}")
     assert value_at(parsed, "price.env.A") == result
-    assert [warning in text for text in parsed.warnings] == [True] * bool(warning)
+    assert [warning in text for text in parsed.undefined.values()] == [True] * bool(warning)
 
 
-def test_an_overridden_value_causes_no_warning() -> None:
+def test_a_variable_in_an_overridden_value_is_not_undefined() -> None:
     base = BASE.replace("KEY: test", "KEY: '${KEY}'")
-    assert merge(base).warnings
-    assert not merge(base, "processors: {price: {env: {KEY: live}}}").warnings
+    assert merge(base).undefined
+    assert not merge(base, "processors: {price: {env: {KEY: live}}}").undefined
 
 
 WHOLE = Draft202012Validator(editor_schema.of_recipes())

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from flowctl import LocalFlow
-from flowctl.errors import InvalidInput
+from flowctl.errors import InvalidInput, Refused
 from flowctl.services.networks import python_flows, recipes
 
 EVENT = 'paid = app.event("paid", Payment, by="invoice")'
@@ -61,8 +61,14 @@ def test_changes_with_an_open_wait_and_a_kept_event(load):
         assert "the type of the event events.paid changes with 1 open wait" in changed
         assert f"does not fit 1 kept event: {kept.id[:12]}" in changed
         assert "kept event" not in warnings("cents: int", "cents: float")
-        assert "keep their names by invoice" in warnings('by="invoice"', 'by="cents"')
-        assert "ends 1 open wait without a result, and drops 1 kept event" in warnings(EVENT, "")
+
+        for old, new, message in (
+            ('by="invoice"', 'by="cents"', "1 open wait and 1 kept event keep their names"),
+            (EVENT, "", "1 message waits in billing.events.paid, 1 message waits in .*wait_for"),
+        ):
+            planned = recipes.plan(flow._control, python_flows.recipe(load(old, new).app))
+            with pytest.raises(Refused, match=message):
+                recipes.apply(flow._control, planned)
 
 
 @pytest.mark.parametrize(

@@ -4,14 +4,15 @@ import importlib
 import os
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from unittest.mock import patch
 
 import pytest
 
-from flowctl.errors import Refused
+from flowctl.errors import InvalidInput, Refused
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, python_flows
+from flowctl.services.networks import applying, python_flows, recipe_reading, recipes
 from flowctl.services.sources import probes
 from tests.support import warm_cli
 from tests.support.command import Command
@@ -156,3 +157,32 @@ def test_the_settings_of_django_count_but_not_their_name(project: Path, tmp_path
     refused = warm_cli.run(["apply", "shop:app"], env=environ, stdin="", cwd=project, timeout=60)
     assert "the code reads DATABASE (settings.py:2) from this shell" in refused.stderr
     assert refused.returncode == 5
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("exclude", [[], ["/varshop_local.py"], ["!/varshop_local.py"]])
+def test_local_settings_are_left_out_only_on_purpose(
+    project: Path, control: Control, exclude: list[str]
+) -> None:
+    code = "try:\n    from varshop_local import *\nexcept ImportError:\n    pass"
+    app = APP.format(code=code, options=f"source={{'exclude': {exclude}}}")
+    write(project, {"varshop.py": app, "varshop_local.py": "", ".gitignore": "varshop_local.py"})
+
+    refused = pytest.raises(Refused, match=r"names of varshop_local\.py, which is not uploaded")
+    with nullcontext() if exclude else refused:
+        applying.plan(control, python_flows.read("varshop:app"))
+
+
+def test_an_undefined_variable_of_a_recipe_is_refused_unless_it_is_stored(
+    control: Control, tmp_path: Path
+) -> None:
+    recipe = "network: n\nprocessors:\n  p: {source: {code: 'def f(): ...'}, env: {A: '${B}'}}\n"
+
+    def apply(text: str) -> bool:
+        parsed = recipe_reading.parse_recipe(text, "n.yaml", tmp_path)
+        return applying.carry_out(control, applying.plan(control, [parsed]))
+
+    with pytest.raises(InvalidInput, match=r"n.yaml:3: \$\{B\} is not defined"):
+        apply(recipe)
+    assert apply(recipe + "variables: {B: '${B}'}")
+    assert not apply(recipes.export(control, "n"))

@@ -269,7 +269,7 @@ def test_it_does_not_replace_a_selected_network_of_other_code(
     assert planned(control, "reports").recipe.spec.name == "shop"
 
 
-def test_it_follows_its_renamed_network_and_a_recipe_is_warned(
+def test_it_follows_its_renamed_network_and_a_recipe_is_refused(
     control: Control, found: dict[str, Any]
 ) -> None:
     apply(control)
@@ -277,7 +277,8 @@ def test_it_follows_its_renamed_network_and_a_recipe_is_warned(
     plan = planned(control)
     assert (plan.recipe.spec.name, plan.changes.is_empty) == ("store", True)
     (plan,) = applying.plan(control, python_flows.read("r.yaml", control=control))
-    assert warning(plan, "network shop was renamed to store: this adds a second network")
+    with pytest.raises(Refused, match="network shop was renamed to store: this adds a second"):
+        applying.carry_out(control, [plan])
 
 
 def test_it_keeps_the_network_that_was_named_after_its_launcher(

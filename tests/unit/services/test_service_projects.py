@@ -288,17 +288,23 @@ def test_an_empty_variable_does_not_replace_a_stored_value(
 
 
 @pytest.mark.slow
-def test_a_value_that_contains_an_empty_variable_is_stored_with_a_warning(
+def test_a_value_that_contains_an_empty_variable_replaces_no_stored_one(
     me: Control, project: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     write(project, {".env.url": "BANK=postgres://app:${WORD}@db\n"})
     monkeypatch.setenv("WORD", "hunter22")
-    usual = apply(me, project, env_file=[".env.url"]).warnings
+    apply(me, project, env_file=[".env.url"])
 
     monkeypatch.setenv("WORD", "")
-    (warning,) = {*apply(me, project, env_file=[".env.url"]).warnings} - {*usual}
+    with pytest.raises(Refused, match="contains WORD, which is empty in this shell"):
+        apply(me, project, env_file=[".env.url"])
+    monkeypatch.delenv("WORD")
+    with pytest.raises(Refused, match=r"a variable is not set.*would replace the stored values"):
+        apply(me, project, env_file=[".env.url"])
+    assert variables_of_tasks(me) == {"BANK": "postgres://app:hunter22@db"}
 
-    assert "contains WORD, which is empty in this shell" in warning
+    write(project, {".env.url": "BANK=postgres://app:${WORD:-}@db\n"})
+    apply(me, project, env_file=[".env.url"])
     assert variables_of_tasks(me) == {"BANK": "postgres://app:@db"}
 
 
