@@ -22,7 +22,7 @@ from .outcome_frames import send_outcome
 from .outputs import Emitter
 from .tasks import MAKE, OFFERED, Output, Task
 from .typed import TypedTask, context_of, dump_result
-from .values import BYTES, Fault, Outcome, encode, parse, read_input
+from .values import BYTES, Fault, Outcome, encode, parse, read_input, with_digits
 from .wire import COLLECTED, EMIT, FRAME, Wire
 
 _MOST_BYTES = 192 << 20
@@ -115,6 +115,12 @@ class BatchTask(TypedTask):
         return finish(results)
 
     def _bind(self, member: _Member, body: bytes) -> None:
+        if self.keeps_digits:
+            with_digits(member.head, lambda: self._bind_input(member, body))
+        else:
+            self._bind_input(member, body)
+
+    def _bind_input(self, member: _Member, body: bytes) -> None:
         head = member.head
         member.offered = {name: MAKE[name](head) for name in self.offers if name != "output"}
         offered = {**member.offered, "output": None} if "output" in self.offers else member.offered

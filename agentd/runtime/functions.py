@@ -22,7 +22,7 @@ from .monitoring import OPENTELEMETRY, SENTRY, flush, monitored
 from .outputs import PLAIN, Emitter
 from .state import State, note_changes
 from .tasks import MAKE, Task
-from .values import JSON, Fault, Outcome, read_input, write_value
+from .values import JSON, Fault, Outcome, read_input, with_digits, write_value
 from .wire import Wire
 
 if TYPE_CHECKING:
@@ -165,6 +165,12 @@ class Python:
 
     def _call(self, name: str, call: dict[str, Any], body: bytes) -> tuple[Any, dict[str, Any]]:
         task = self._tasks.get(name) or self._find(name)
+        if task.keeps_digits:
+            return with_digits(call, lambda: self._call_task(task, call, body))
+        return self._call_task(task, call, body)
+
+    @staticmethod
+    def _call_task(task: Task, call: dict[str, Any], body: bytes) -> tuple[Any, dict[str, Any]]:
         value = read_input(call, body, keeps_marks=task.keeps_marks)
         offered = {name: MAKE[name](call) for name in task.offers} if task.offers else {}
         return task.call(value, call, offered), offered

@@ -26,9 +26,12 @@ from .values import (
     Fault,
     Outcome,
     ProgramError,
+    dump_digits,
     encode,
     parse,
+    parse_digits,
     read_value,
+    with_digits,
     write_value,
 )
 from .wire import Wire
@@ -82,13 +85,16 @@ class Command:
     def run(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome:
         """Send one call to the program and return its answer."""
         call["values"] = self._values
+        return with_digits(call, lambda: self._run(call, body))
+
+    def _run(self, call: dict[str, Any], body: bytes) -> Outcome:
         value = _json_input(call, body)
 
         try:
             if self._ids is None:
                 line = self._request(_line(value), self._read_answer)
                 if len(line) > LARGE:
-                    return Outcome(*write_value(parse(line.decode()), self._limit, call))
+                    return self._outcome(parse_digits(line.decode()), call)
                 return Outcome(JSON, line)
             name = f"{call['id']}.{next(self._ids)}"
             question = _line({"id": name, "input": value})
@@ -102,7 +108,10 @@ class Command:
 
         if "error" in answer:
             raise ProgramError(str(answer["error"]))
-        return Outcome(*write_value(answer.get("result"), self._limit, call))
+        return self._outcome(answer.get("result"), call)
+
+    def _outcome(self, result: Any, call: dict[str, Any]) -> Outcome:
+        return Outcome(*write_value(result, self._limit, call, dump=dump_digits))
 
     def stop(self) -> None:
         """Close the input of the program, and wait for its end."""
@@ -169,7 +178,7 @@ class Command:
         while True:
             line = self._next_line(program)
             with suppress(ValueError, RecursionError):
-                answer = parse(line.decode())
+                answer = parse_digits(line.decode())
                 if _is_answer(answer, name):
                     return answer  # type: ignore[no-any-return]
             sys.stdout.write(line.decode("utf-8", "backslashreplace") + "\n")
@@ -243,7 +252,7 @@ def _json_input(call: dict[str, Any], body: bytes) -> Any:
 
 
 def _line(value: object) -> bytes:
-    return encode(value).encode("utf-8", "backslashreplace") + b"\n"
+    return dump_digits(value).encode("utf-8", "backslashreplace") + b"\n"
 
 
 def _show(line: bytes) -> str:

@@ -28,6 +28,8 @@ class Task:
     """What is recorded as its module, if not that of its processor."""
     keeps_marks = False
     """Whether its input keeps its marks, which only converters read."""
+    keeps_digits = False
+    """Whether a number of its input may become a `Decimal` (`written_numbers.py`)."""
     declared: Any = None
     """The `flowctl.Task`, if an app declared it."""
 

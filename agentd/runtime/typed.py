@@ -15,6 +15,7 @@ from flowctl.portable.converters import unknown_fields
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.formats.failure_values import Failure, set_input
 from flowctl.portable.formats.type_marks import split
+from flowctl.portable.formats.written_numbers import may_have_decimals
 from flowctl.portable.tasks import app
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.hooks import run_task
@@ -24,7 +25,7 @@ from .authoring import Route
 from .call_tags import CallTags
 from .outputs import PLAIN, is_route
 from .tasks import MAKE, OFFERED, Task, describe
-from .values import JSON, Fault, read_value
+from .values import JSON, Fault, read_value, with_digits
 
 _BINARY = (bytes, bytearray, memoryview)
 _BYTES = ("bytes", "bytearray")
@@ -67,6 +68,7 @@ class TypedTask(Task):
             for parameter in self.arguments
         ]
 
+        self.keeps_digits = any(may_have_decimals(one["schema"]) for one in self.arguments)
         self._first_name = parameters[0].name if parameters else ""
 
         result = self._signature.result
@@ -171,7 +173,9 @@ def context_of(call: dict[str, Any]) -> app.Context:
         due_at=known.due_at,
         tags=CallTags(call),
         emit=MAKE["emit"](call),
-        read_run_input=partial(_run_input, call, known.run_id),
+        read_run_input=lambda task: with_digits(
+            call, partial(_run_input, call, known.run_id, task)
+        ),
     )
 
 

@@ -14,7 +14,11 @@ The key `$flowctl_unset` of an object has its marks (`type_marks.py`); only type
 from __future__ import annotations
 
 import json
-from typing import Any, NoReturn
+from collections.abc import Callable
+from typing import Any, NoReturn, TypeVar
+
+T = TypeVar("T")
+_Dump = Callable[[Any], str]
 
 JSON = "application/json"
 BYTES = "application/octet-stream"
@@ -102,7 +106,8 @@ def read_value(
     try:
         if content_type == JSON or _is_json(content_type):
             text = body.decode()  # first: `in` takes ten times as long for bytes
-            return _read_marked(body, call, keeps_marks) if '"$flowctl' in text else parse(text)
+            is_plain = '"$flowctl' not in text and "keeps_digits" not in call
+            return parse(text) if is_plain else _read_marked(body, call, keeps_marks)
         return body.decode() if content_type.startswith("text/") else body
     except RecursionError as error:
         raise Fault("malformed", "the input is nested too deeply") from error
@@ -112,14 +117,14 @@ def read_value(
 
 
 def _read_marked(body: bytes, call: dict[str, Any], keeps_marks: bool) -> Any:
-    """Return a value with references or marks of unset fields."""
+    """Return a value with references or marks, or for a task that needs the digits of numbers."""
     from flowctl.portable.formats.masked_originals import with_originals
     from flowctl.portable.formats.unset_marks import without_marks
 
     body = with_originals(body)
     if MARK in body:
         return _read_references(body, call, keeps_marks)
-    return parse((body if keeps_marks else without_marks(body)).decode())
+    return parse_digits((body if keeps_marks else without_marks(body)).decode())
 
 
 def _read_references(body: bytes, call: dict[str, Any], keeps_marks: bool) -> Any:
@@ -136,6 +141,34 @@ def _read_references(body: bytes, call: dict[str, Any], keeps_marks: bool) -> An
         return call["reader"].load(body, keeps_marks=keeps_marks)
     except (ValueError, LookupError, EOFError, OSError) as error:
         raise Fault("value", f"the input cannot be read: {error}") from error
+
+
+def parse_digits(text: str) -> Any:
+    """Return the same as `parse`; within `with_digits`, note how the numbers are written."""
+    from flowctl.portable.formats.written_numbers import fraction_reader
+
+    return json.loads(
+        text,
+        object_pairs_hook=_refuse_duplicates,
+        parse_constant=_refuse_constant,
+        parse_float=fraction_reader(),
+    )
+
+
+def dump_digits(value: Any) -> str:
+    """Return the same as `encode`, but with the numbers as `parse_digits` has read them."""
+    from flowctl.portable.formats.written_numbers import dump_as_written
+
+    return dump_as_written(value, allow_nan=False, ensure_ascii=False, separators=(",", ":"))
+
+
+def with_digits(call: dict[str, Any], action: Callable[[], T]) -> T:
+    """Run an action that reads the input of a call, and needs its numbers as they are written."""
+    from flowctl.portable.formats.written_numbers import keeping_digits
+
+    call["keeps_digits"] = True
+    with keeping_digits():
+        return action()
 
 
 def read_input(call: dict[str, Any], body: bytes, *, keeps_marks: bool = False) -> Any:
@@ -157,7 +190,7 @@ def _is_json(content_type: str) -> bool:
 
 
 def write_value(
-    value: Any, limit: int, call: dict[str, Any], lenient: bytes = b""
+    value: Any, limit: int, call: dict[str, Any], lenient: bytes = b"", dump: _Dump = encode
 ) -> tuple[str, bytes]:
     """Return content type and body of a result; see `write_json` for `lenient`."""
     content_type = JSON
@@ -172,7 +205,7 @@ def write_value(
             content_type = BYTES
             body = bytes(value)
         else:
-            body = write_json(value, call, lenient)
+            body = write_json(value, call, lenient, dump)
     except (TypeError, ValueError, RecursionError, OverflowError) as error:
         raise Fault("result", f"the result cannot be sent as JSON: {error}") from error
     except OSError as error:
@@ -188,14 +221,16 @@ def has_files(body: bytes) -> bool:
     return MARK in body and body.count(MARK) > body.count(MARK + b':""')
 
 
-def write_json(value: Any, call: dict[str, Any], lenient: bytes = b"") -> bytes:
+def write_json(
+    value: Any, call: dict[str, Any], lenient: bytes = b"", dump: _Dump = encode
+) -> bytes:
     """Return a value as JSON, with references to files in place of what is large or not JSON.
 
     `lenient` is the value as Celery has already encoded it (`celery_tasks/results.py`). It is used
     if the value has NaN or half a surrogate pair, which are otherwise an error.
     """
     try:
-        body = encode(value).encode()
+        body = dump(value).encode()
     except TypeError:
         body = b""  # not JSON, such as an array: `ValueWriter` encodes it
     except ValueError:

@@ -6,7 +6,7 @@ from typing import Any
 
 from flowctl.client.cut_warnings import warn_if_cut
 from flowctl.client.threads import in_thread
-from flowctl.client.values import value_of
+from flowctl.client.values import load_as
 from flowctl.errors import Denied
 from flowctl.model.calls.approvals import Approval as Waiting
 from flowctl.model.calls.approvals import Verdict
@@ -53,7 +53,7 @@ class ApprovalClient:
                 remedy="use an account whose payloads are not hidden",
             )
         try:
-            value = self._approval.converter.load(value_of(call.value, control, keeps_marks=True))
+            value = load_as(self._approval.converter, call.value, control)
         except Mismatch as error:
             warn_sender(
                 f"{call.socket}: call {call.id} is not listed, because it does not match the "

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, cast
 from flowctl.base.clock import within
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
-from flowctl.client.values import Duration, timeout_seconds, value_of
+from flowctl.client.values import Duration, load_as, timeout_seconds, value_of
 from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut, Unavailable
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.calls import Answer, Call
@@ -301,9 +301,9 @@ class Handle(handles.Handle[T_co]):
             )
 
     def _load(self, stored: Value, converter: Converter | None) -> Any:
-        value = value_of(stored, self._session.control_if_open, keeps_marks=bool(converter))
+        control = self._session.control_if_open
         try:
-            return converter.load(value) if converter else value
+            return load_as(converter, stored, control) if converter else value_of(stored, control)
         except Mismatch as error:
             message = f"call {self.id} does not match the annotation: {error.inside('result')}"
             raise Malformed(message, remedy="apply the code that this program has") from None

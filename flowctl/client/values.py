@@ -9,20 +9,29 @@ A duration is seconds, text, a `timedelta`, or the `datetime` of its end.
 
 import json
 from collections.abc import Iterable, Iterator
+from contextlib import nullcontext
 from datetime import datetime, timedelta
+from functools import lru_cache
 from typing import Any, overload
 
 from flowctl.errors import InvalidInput, Malformed
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import ObjectPayload, Payload, SendOptions
 from flowctl.model.calls.values import BYTES, JSON, Value
+from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.masked_originals import with_originals
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.formats.type_marks import split
 from flowctl.portable.formats.unset_marks import without_marks
+from flowctl.portable.formats.written_numbers import (
+    fraction_reader,
+    keeping_digits,
+    may_have_decimals,
+)
 from flowctl.portable.tasks.durations import to_delay, to_seconds
 from flowctl.portable.tasks.sending import Request
+from flowctl.portable.tasks.signatures import schema_text
 from flowctl.services.control import Control
 lazy from flowctl.portable.formats.snapshots import snapshot
 lazy from flowctl.portable.formats.value_files import placeholder
@@ -135,6 +144,17 @@ def _refuse_keys(value: object) -> None:
             waiting.extend(part)
 
 
+def load_as(converter: Converter, stored: Value, control: Control | None) -> Any:
+    """Return a stored value as the type of a converter; raises `Mismatch`."""
+    with keeping_digits() if _may_have_decimals(converter) else nullcontext():
+        return converter.load(value_of(stored, control, keeps_marks=True))
+
+
+@lru_cache(maxsize=256)
+def _may_have_decimals(converter: Converter) -> bool:
+    return may_have_decimals(schema_text(converter))
+
+
 def value_of(result: Value, control: Control | None = None, *, keeps_marks: bool = False) -> Any:
     """Return the Python value of a result: decoded JSON, text or bytes.
 
@@ -151,7 +171,9 @@ def value_of(result: Value, control: Control | None = None, *, keeps_marks: bool
         try:
             body = with_originals(body)
             if MARK not in body:
-                return json.loads(body if keeps_marks else without_marks(body))
+                return json.loads(
+                    body if keeps_marks else without_marks(body), parse_float=fraction_reader()
+                )
             return payloads.python_value(control, body, keeps_marks=keeps_marks)
         except RecursionError as error:
             raise Malformed(

@@ -29,6 +29,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import child_message, over_plug
 from flowctl.model.calls.values import JSON, MAX_SENT, Value
 from flowctl.model.networks.flow import PlugKind
+from flowctl.portable.formats.unset_marks import without_marks
 
 _MAX_VALUE = MAX_SENT // 2
 """Bytes of a value in a request or a rejection, so that the document fits a message."""
@@ -94,9 +95,10 @@ def _json_value(value: Value) -> object:
     if value.content_type != JSON or len(value.body) > _MAX_VALUE:
         return None
     try:
-        return decoding.json_value(value.body)
+        decoding.json_value(value.body)
     except msgspec.DecodeError:
         return None
+    return msgspec.Raw(without_marks(value.body))  # with all digits of its numbers
 
 
 def outcome_of(call: ActiveCall, decision: Decision, now: datetime) -> CallEnd:

@@ -4,7 +4,6 @@
 `Choice` selects failures; `failed_calls.unrecorded` adds the dead letters without a record.
 """
 
-import json
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -59,6 +58,7 @@ from flowctl.output.render.basics.searches import search
 from flowctl.output.render.basics.table import Table, bounded_table, tables
 from flowctl.output.render.calls.call_tables import errors as errors_view
 from flowctl.portable.formats.unset_marks import without_marks
+from flowctl.portable.formats.written_numbers import rewrite
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.calls.failed_calls import Choice
 from flowctl.services.calls.repeating import Repeat
@@ -622,12 +622,12 @@ def _edit_input(control: Control, call: Call) -> Payload:
         return Payload(body=after.encode(), content_type=before.content_type)
     try:
         # The marks of unset pydantic fields are hidden from the editor, and restored below.
-        value = json.loads(without_marks(before.body))
+        text = rewrite(without_marks(before.body), indent=2, ensure_ascii=False)
     except ValueError as error:
         raise InvalidInput(
             "the input is not text", remedy="replace it with --input @FILE"
         ) from error
-    after = in_editor(json.dumps(value, indent=2, ensure_ascii=False) + "\n", ".json")
+    after = in_editor(text + "\n", ".json")
     return calls.json_payload(with_marks(before.body, calls.json_payload(after).body))
 
 

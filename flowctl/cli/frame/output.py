@@ -393,14 +393,18 @@ def show_deleted(flags: Flags, noun: str, count: int) -> None:
         show_object("deleted", {"count": count}, flags)
 
 
+def _encode(value: Any) -> bytes:
+    return msgspec.json.Encoder(decimal_format="number").encode(value)
+
+
 def json_text(value: Any) -> str:
     """Return a value as indented JSON."""
-    return msgspec.json.format(msgspec.json.encode(value), indent=2).decode() + "\n"
+    return msgspec.json.format(_encode(value), indent=2).decode() + "\n"
 
 
 def json_line(value: Any) -> str:
     """Return a value as JSON on one line."""
-    return msgspec.json.encode(value).decode() + "\n"
+    return _encode(value).decode() + "\n"
 
 
 def grid(table: Table, flags: Flags) -> str:

@@ -20,7 +20,7 @@ from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.networks.flow import Socket
 from flowctl.output.render.basics.table import builtin
-from flowctl.output.render.calls.call_tables import body_value
+from flowctl.output.render.calls.call_tables import body_value, exact_body_value
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.control import Control
 lazy from flowctl.base.text import texts
@@ -211,7 +211,7 @@ class Results:
 
     def _print_value(self, result: Value) -> None:
         if self._flags.output is OutputFormat.CSV:
-            self._rows.append(body_value(result))
+            self._rows.append(exact_body_value(result))
         elif self._flags.jq:
             show_lines([body_value(result)], self._flags)
         elif result.content_type == JSON:

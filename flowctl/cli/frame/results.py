@@ -9,7 +9,7 @@ from flowctl.cli.frame.handled_options import note_handled
 from flowctl.cli.frame.output import emit, emit_json, print_message, show_document, show_rows
 from flowctl.model.calls.values import JSON, Value, unmarked_value
 from flowctl.output.render.basics.message_bodies import with_descriptions
-from flowctl.output.render.calls.call_tables import body_value
+from flowctl.output.render.calls.call_tables import exact_body_value
 from flowctl.portable.formats.references import MARK, whole_reference
 from flowctl.services.control import Control
 lazy from flowctl.services.values.payloads import content, self_contained
@@ -20,9 +20,9 @@ def write_result(control: Control, result: Value, flags: Flags) -> None:
     result = unmarked_value(result)
 
     if flags.output in (OutputFormat.YAML, OutputFormat.JSON) or flags.jq:
-        show_document(body_value(whole_result(control, result)), flags)
+        show_document(exact_body_value(whole_result(control, result)), flags)
     elif flags.output is OutputFormat.CSV:
-        value = body_value(whole_result(control, result))
+        value = exact_body_value(whole_result(control, result))
         show_rows(value if isinstance(value, list) else [value], flags)
     elif sys.stdout.isatty():
         note_handled("-o jsonl")

@@ -30,6 +30,7 @@ from flowctl.portable.converters.differences import (
     objects,
 )
 from flowctl.portable.converters.exact_comparison import declared_class, is_same
+from flowctl.portable.converters.exact_decimals import read_exactly
 from flowctl.portable.converters.model_patches import Patches
 from flowctl.portable.converters.record_types import check_subclass, subclass_in, subclass_mark
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
@@ -37,6 +38,7 @@ from flowctl.portable.formats.file_copies import FileCopy
 from flowctl.portable.formats.frozen_time import read_frozen_time
 from flowctl.portable.formats.type_marks import NO_MARK, UNSET, Mark, Marked, mark_in, marked
 from flowctl.portable.formats.unset_marks import unmarked
+from flowctl.portable.formats.written_numbers import dump_as_written
 
 _Compile = Callable[[Any], Converter]
 """Returns the converter of an annotation."""
@@ -284,7 +286,9 @@ def _pydantic(hint: Any) -> _Codec:
             _prepare_rows(value)
         return adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
 
-    codec = _with_unset_fields(write, read, partial(pydantic_readers.json_schema, adapter))
+    schema = partial(pydantic_readers.json_schema, adapter)
+    as_python = partial(adapter.dump_python, by_alias=True, warnings=False)
+    codec = _with_unset_fields(write, partial(read_exactly, read=read, as_python=as_python), schema)
     return codec if isinstance(hint, type) else codec._replace(validate=adapter.validate_python)
 
 
@@ -298,7 +302,8 @@ def _pydantic_1(cls: Any) -> _Codec:
     def schema() -> Any:
         return json.loads(cls.schema_json())
 
-    return _with_unset_fields(lambda value: value.json(by_alias=True), cls.parse_raw, schema)
+    read = partial(read_exactly, read=cls.parse_raw, as_python=partial(cls.dict, by_alias=True))
+    return _with_unset_fields(lambda value: value.json(by_alias=True), read, schema)
 
 
 def _without_mark(value: Any) -> Any:
@@ -311,9 +316,9 @@ _encode = json.JSONEncoder(default=_without_mark).encode
 
 
 def _with_unset_fields(
-    write: Callable[[Any], Any], read: Callable[[str], Any], schema: Callable[[], Any]
+    write: Callable[[Any], Any], read: Callable[..., Any], schema: Callable[[], Any]
 ) -> _Codec:
-    """Return the codec for the functions of pydantic that write and read JSON text."""
+    """Return the codec for the functions of pydantic that write JSON text and read values."""
     if '"format": "password"' in json.dumps(_schema(schema)):
         raise Mismatch(
             "pydantic would send a secret as asterisks; put it in `env` of the processor"
@@ -327,11 +332,11 @@ def _with_unset_fields(
     def load(written: Any) -> Any:
         text = _encode(written)
         if UNSET not in text:
-            return read(text)
+            return read(written, text)
         try:
-            value = read(json.dumps(unmarked(written)))
+            value = read(unmarked(written))
         except ValueError:  # None may be a default that the field does not accept as input
-            value = read(json.dumps(unset_fields.without_unset_nulls(written)))
+            value = read(unset_fields.without_unset_nulls(written))
         unset_fields.restore(value, written)
         return value
 
@@ -343,6 +348,6 @@ def _msgspec(hint: Any) -> _Codec:
     decoder = library.Decoder(hint, dec_hook=read_frozen_time)
     return _Codec(
         lambda value: json.loads(library.encode(value)),
-        lambda value: decoder.decode(json.dumps(unmarked(value))),
+        lambda value: decoder.decode(dump_as_written(unmarked(value))),
         lambda: library.schema(hint),
     )

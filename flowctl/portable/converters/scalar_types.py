@@ -21,6 +21,7 @@ from flowctl.portable.formats.file_copies import FileCopy, is_file_of_call
 from flowctl.portable.formats.frozen_time import real_class
 from flowctl.portable.formats.numpy_scalars import is_numpy
 from flowctl.portable.formats.type_marks import Mark, Marked, marked
+from flowctl.portable.formats.written_numbers import digits_of
 
 _NUMBER = r"(?:(\d+(?:\.\d+)?){})?"
 _DURATION = "(-?)P(?=.)" + "{}{}(?:T(?=.){}{}{})?".format(*map(_NUMBER.format, "WDHMS"))
@@ -250,7 +251,7 @@ def _file_copy(cls: type) -> Converter:
 
 def _decimal(cls: type) -> Converter:
     def read(value: Any) -> Any:
-        return cls(str(value))
+        return cls(digits_of(value) if type(value) is float else value)
 
     form = 'a decimal number such as "19.99"'
     schema = {"format": "decimal", "examples": ["19.99"]}
@@ -389,12 +390,13 @@ def _int(value: Any) -> Any:
 
 
 def _load_int(value: Any) -> Any:
-    """Accept `3.0` as well, which JSON does not distinguish from `3`."""
+    """Accept `3.0` as well, which JSON does not distinguish from `3`, unless it may be rounded."""
     if type(value) is int:
         return value
     if type(value) is Marked:
         return as_subclass(_load_int(value.value), value.mark)
-    return int(value) if type(value) is float and value.is_integer() else _bare(_int(value))
+    is_whole = type(value) is float and value.is_integer() and abs(value) < 2**53
+    return int(value) if is_whole else _bare(_int(value))
 
 
 def _load_float(value: Any) -> Any:

@@ -32,7 +32,8 @@ def refuse_half_characters(value: Any, text: str) -> None:
         json.dumps(value, ensure_ascii=False).encode()
 
 
-def _finite(text: str) -> float:
+def finite(text: str) -> float:
+    """Return the float of a JSON number; raises ValueError if that is infinite."""
     number = float(text)
     if math.isinf(number):
         raise ValueError(f"the number {text:.100} is out of range")
@@ -46,7 +47,7 @@ def parser(fraction: Callable[[str], object]) -> Callable[[str], Any]:
     ).decode
 
 
-parse = parser(_finite)
+parse = parser(finite)
 """Returns the value of a text; raises ValueError."""
 dump = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 """Returns a value as one line; raises ValueError or TypeError."""

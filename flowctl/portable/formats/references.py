@@ -21,6 +21,7 @@ from collections.abc import Callable
 from typing import Any
 
 from flowctl.portable.formats.unset_marks import UNSET_MARK
+from flowctl.portable.formats.written_numbers import fraction_reader
 
 KEY = "$flowctl"
 MARK = b'"$flowctl"'
@@ -105,7 +106,11 @@ def is_reference(value: Any) -> bool:
 
 def substitute(body: bytes | str, replace: Callable[[Reference], Any]) -> Any:
     """Return the value of a JSON text, with the result of `replace` for each reference."""
-    return json.loads(body, object_hook=lambda item: replace(item) if is_reference(item) else item)
+    return json.loads(
+        body,
+        parse_float=fraction_reader(),
+        object_hook=lambda item: replace(item) if is_reference(item) else item,
+    )
 
 
 def whole_reference(body: bytes) -> Reference | None:

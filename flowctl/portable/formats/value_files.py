@@ -38,6 +38,7 @@ from flowctl.portable.formats.system import share_read_only
 from flowctl.portable.formats.type_marks import UNSET, Marked, chunk_mark, mark_in, marked
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.formats.value_formats import FORMATS, Source, type_name
+from flowctl.portable.formats.written_numbers import fraction_reader
 
 WRITTEN, FETCHED = ".out", ".in"
 """The suffixes of files: a value that is to be stored, and one that was fetched for a call."""
@@ -286,7 +287,11 @@ class ValueReader:
 
 
 def _parse(body: bytes, replace: Callable[[Reference], Any]) -> Any:
-    return substitute(body, replace) if MARK in body else json.loads(body)
+    return (
+        substitute(body, replace)
+        if MARK in body
+        else json.loads(body, parse_float=fraction_reader())
+    )
 
 
 @functools.lru_cache(maxsize=1)

@@ -48,6 +48,7 @@ from flowctl.recipe.load.read import plain_value
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import FLOAT, INTEGER
 from flowctl.recipe.syntax.kinds import Key
+from flowctl.recipe.syntax.long_numbers import LongNumber, read_number
 from flowctl.recipe.syntax.schema import AGENT, PROCESSOR, SOCKET_KEYS
 from flowctl.recipe.syntax.struct_keys import to_recipe_keys
 from flowctl.recipe.syntax.units import rate_text
@@ -162,6 +163,11 @@ def _write_on(dumper: Any, _: _On) -> Any:
     return dumper.represent_scalar("tag:yaml.org,2002:bool", "on")
 
 
+def _represent_long_number(dumper: _Dumper, number: LongNumber) -> Any:
+    return dumper.represent_scalar("tag:yaml.org,2002:float", number.text)
+
+
+_Dumper.add_representer(LongNumber, _represent_long_number)
 _Dumper.add_representer(str, _write_text)
 _Dumper.add_representer(_On, _write_on)
 _Dumper.add_representer(float, _write_float)
@@ -332,7 +338,11 @@ def _schema_keys(spec: SocketSpec) -> dict[str, Any]:
 
 def _inline_keys(inline: Inline) -> dict[str, Any]:
     is_json = inline.kind is InlineKind.JSON
-    return {inline.kind.value: json.loads(inline.text) if is_json else inline.text}
+    return {
+        inline.kind.value: json.loads(inline.text, parse_float=read_number)
+        if is_json
+        else inline.text
+    }
 
 
 def _plug_value(plug: PlugSpec) -> Any:

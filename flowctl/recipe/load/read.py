@@ -15,6 +15,7 @@ from typing import Any
 from flowctl.base.text.formatting import first_of
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import (
+    FLOAT,
     KeyValue,
     Listing,
     MappingNode,
@@ -36,6 +37,7 @@ from flowctl.recipe.syntax.kinds import (
     RecordKind,
     Variants,
 )
+from flowctl.recipe.syntax.long_numbers import compact_json, read_number
 
 
 def read(kind: Kind, node: Node, path: str, notes: Notes) -> Any:
@@ -64,7 +66,17 @@ def _read_by_shape(kind: Anything | Variants | Forms, node: Node, path: str, not
     if isinstance(kind, Forms):
         return read(_chosen_form(kind, node), node, path, notes)
     _refuse_ambiguous(node, path, notes)
-    return json_text(plain_value(node))
+    return compact_json(_exact_value(node))
+
+
+def _exact_value(node: Node) -> Any:
+    """Return the same as `plain_value`, with all digits of its numbers."""
+    if isinstance(node, Listing):
+        return [_exact_value(item) for item in node.items]
+    if isinstance(node, MappingNode):
+        return {entry.key: _exact_value(entry.value) for entry in node.entries}
+    is_written = type(node.value) is float and FLOAT.fullmatch(node.text)
+    return read_number(node.text) if is_written else node.value
 
 
 def _refuse_ambiguous(node: Node, path: str, notes: Notes) -> None:

@@ -35,6 +35,7 @@ from flowctl.model.networks.waits import Delay, Join
 from flowctl.model.networks.webhooks import Webhook
 from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.kinds import Anything, Forms, Key, Kind, ListOf, MapOf, Plain, RecordKind
+from flowctl.recipe.syntax.long_numbers import read_number
 
 _RECORDS: dict[Any, tuple[str, Plain | None]] = {
     Scale: ("autoscaling", None),
@@ -172,5 +173,5 @@ def to_recipe_keys(struct: Struct, **defaults: Any) -> dict[str, Any]:
 
 def _recipe_value(kind: Kind, value: Any) -> Any:
     if isinstance(kind, Anything):
-        return json.loads(value)
+        return json.loads(value, parse_float=read_number)
     return kind.write(value) if isinstance(kind, Plain) else value

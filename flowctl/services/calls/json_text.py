@@ -6,6 +6,12 @@ import re
 from flowctl.base import decoding
 from flowctl.errors import InvalidInput, NotText
 from flowctl.portable.formats import json_values
+from flowctl.portable.formats.written_numbers import (
+    dump_as_written,
+    fraction_reader,
+    is_rounded,
+    keeping_digits,
+)
 lazy from flowctl.base.text import texts
 
 _ESCAPE = r"(?i)\\(?:ud[89ab]\w\w\\ud[c-f]\w\w|(?P<half>ud[89a-f][0-9a-f]{2})|.)"
@@ -13,10 +19,12 @@ _REMEDY = """write text as '"text"', or add --text to call and send"""
 
 
 def normalize(content: str | bytes) -> bytes:
-    """Return JSON text in one line.
+    """Return JSON text in one line, with all digits of its numbers.
 
     >>> normalize('{"a":1,  "b":[]}'.encode("utf-16"))
     b'{"a": 1, "b": []}'
+    >>> normalize("[19.90, 1.123456789012345678, 1e3]")
+    b'[19.90, 1.123456789012345678, 1000.0]'
 
     Raises:
         InvalidInput: it is not valid JSON; the message contains the position and the cause.
@@ -24,7 +32,7 @@ def normalize(content: str | bytes) -> bytes:
     text = content.removeprefix("\ufeff") if isinstance(content, str) else _decode(content)
     refuse_deep(text.encode(errors="replace"))
     try:
-        return json_values.dump(json_values.parse(text)).encode()  # 1e999 is no JSON
+        return _one_line(text).encode()
     except json_values.RepeatedKey as error:
         raise _not_json(str(error), "remove or rename one of them") from error
     except json.JSONDecodeError as error:
@@ -35,6 +43,22 @@ def normalize(content: str | bytes) -> bytes:
         raise _not_json(f"{half} is half a character", "remove it, or complete it") from error
     except ValueError as error:
         raise _not_json(str(error)) from error
+
+
+def _one_line(text: str) -> str:
+    with keeping_digits():
+        value = _parse(text)
+        return dump_as_written(value, ensure_ascii=False, allow_nan=False)
+
+
+def _read_fraction(text: str) -> float:
+    number = json_values.finite(text)  # 1e999 is no JSON
+    is_worth_keeping = "e" not in text.lower() or is_rounded(text)
+    read = fraction_reader()
+    return read(text) if read and is_worth_keeping else number
+
+
+_parse = json_values.parser(_read_fraction)
 
 
 def with_whole_characters(content: str | bytes) -> str | bytes:

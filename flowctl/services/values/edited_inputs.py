@@ -7,6 +7,11 @@ from flowctl.portable.formats import json_values
 from flowctl.portable.formats.references import inline_json, inline_reference, is_reference
 from flowctl.portable.formats.type_marks import UNSET, Mark, mark_in, marked, unset_keys
 from flowctl.portable.formats.unset_marks import UNSET_MARK, unmarked, without_marks
+from flowctl.portable.formats.written_numbers import (
+    dump_as_written,
+    fraction_reader,
+    keeping_digits,
+)
 
 
 def with_marks(before: bytes, edited: bytes) -> bytes:
@@ -20,8 +25,10 @@ def with_marks(before: bytes, edited: bytes) -> bytes:
     if UNSET_MARK not in before:
         return edited
     try:
-        value = _marked(json.loads(before), json_values.parse(without_marks(edited).decode()))
-        return json_values.dump(value).encode()
+        with keeping_digits():
+            given = json_values.parser(fraction_reader() or float)(without_marks(edited).decode())
+            value = _marked(json.loads(before), given)
+            return dump_as_written(value, ensure_ascii=False, allow_nan=False).encode()
     except ValueError, RecursionError:  # the check of the input reports it
         return edited
 

@@ -1,6 +1,5 @@
 """The list of calls, and operations such as replay and retry."""
 
-import json
 import re
 from collections.abc import Sequence
 from typing import Any
@@ -21,6 +20,7 @@ from flowctl.output.render.basics.listing import Board, board, in_order, rows_to
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls.replay_plans import plan_text
 from flowctl.portable.formats.unset_marks import without_marks
+from flowctl.portable.formats.written_numbers import rewrite
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
@@ -229,7 +229,7 @@ def _prompt_for_input(screen: ViewScreen, target: Target, given: Value) -> None:
 def _editable(given: Value) -> str:
     """Return an input as one line of JSON; empty if that is not possible."""
     try:
-        text = json.dumps(json.loads(without_marks(given.body)), ensure_ascii=False)
+        text = rewrite(without_marks(given.body), ensure_ascii=False)
     except ValueError, RecursionError:
         return ""
     return text if len(text) <= _LONGEST else ""

@@ -6,8 +6,10 @@ import shlex
 from contextlib import suppress
 from functools import partial
 
+import msgspec
 from msgspec.structs import replace
 
+from flowctl.base import decoding
 from flowctl.errors import InvalidInput, Refused
 from flowctl.features.editor.views.network_editor import NetworkEditor
 from flowctl.features.editor.views.socket_menu import choose_socket
@@ -16,6 +18,7 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.output.render.basics.tones import Tone
+from flowctl.portable.formats.written_numbers import rewrite
 from flowctl.services.control import Control
 from flowctl.services.networks.typed_inputs import needed_arguments, with_arguments
 from flowctl.tui.commands.action_runner import ActionRunner
@@ -112,5 +115,5 @@ def _command_arguments(payload: Payload) -> list[str]:
     """Return a message as arguments of `flowctl send`."""
     if payload.content_type != ARGUMENTS:
         return [payload.body.decode()]
-    values = json.loads(payload.body)
-    return [f"--arg={name}={json.dumps(value)}" for name, value in values.items()]
+    values = decoding.decode(payload.body, dict[str, msgspec.Raw])
+    return [f"--arg={name}={rewrite(bytes(value))}" for name, value in values.items()]

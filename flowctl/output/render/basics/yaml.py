@@ -1,6 +1,7 @@
 """Writes JSON values as YAML in block style."""
 
 import re
+from decimal import Decimal
 from typing import Any
 
 import msgspec
@@ -21,7 +22,7 @@ class _Dumper(_BASE):  # type: ignore[misc]
 def to_yaml(value: Any) -> str:
     """Return a JSON value as YAML; characters beyond ASCII are always within double quotes."""
     text: str = yaml.dump(
-        msgspec.to_builtins(value),
+        msgspec.to_builtins(value, builtin_types=[Decimal]),
         Dumper=_Dumper,
         sort_keys=False,
         allow_unicode=True,
@@ -43,4 +44,9 @@ def _represent_text(dumper: _Dumper, text: str) -> Any:
     return dumper.represent_scalar("tag:yaml.org,2002:str", whole, style)
 
 
+def _represent_decimal(dumper: _Dumper, number: Decimal) -> Any:
+    return dumper.represent_scalar("tag:yaml.org,2002:float", str(number))
+
+
 _Dumper.add_representer(str, _represent_text)
+_Dumper.add_representer(Decimal, _represent_decimal)

@@ -4,6 +4,7 @@ import base64
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
+from decimal import Decimal
 from functools import partial
 from typing import Any
 
@@ -38,6 +39,7 @@ from flowctl.output.render.networks.flow_tables import properties
 from flowctl.portable.formats.json_values import refuse_half_characters
 from flowctl.portable.formats.references import full_size
 from flowctl.portable.formats.unset_marks import without_marks
+from flowctl.portable.formats.written_numbers import is_rounded
 
 _PREVIEW_CHARACTERS = 48
 _JSON_TYPES = frozenset({JSON, ARGUMENTS, BOUND, FAILURE})
@@ -252,6 +254,18 @@ def body_value(value: Value) -> Any:
     return base64.b64encode(body).decode()
 
 
+def exact_body_value(value: Value) -> Any:
+    """Return the same as `body_value`, with a `Decimal` where a float would round."""
+    document = body_value(value)
+    if value.content_type not in _JSON_TYPES or isinstance(document, str):
+        return document
+    return json.loads(without_marks(value.body), parse_float=_exact_number)
+
+
+def _exact_number(text: str) -> float | Decimal:
+    return Decimal(text) if is_rounded(text) else float(text)
+
+
 def _json_value(body: bytes) -> Any:
     if decoding.depth(body) > decoding.MAX_DEPTH:
         raise ValueError(decoding.TOO_DEEP)
@@ -349,9 +363,9 @@ def record_document(records: CallRecords) -> dict[str, Any]:
     """Return a call as a document, with its input and result."""
     document: dict[str, Any] = builtin(records.call)
     if records.result:
-        document["result"] = body_value(records.result)
+        document["result"] = exact_body_value(records.result)
     if records.given:
-        document["input"] = body_value(records.given)
+        document["input"] = exact_body_value(records.given)
     document["dropped_sends"] = builtin(records.dropped_sends)
     return document
 
