@@ -315,7 +315,12 @@ def header(keys: Sequence[str]) -> str:
     >>> header(["id", "=socket"])
     "\\ufeffid,'=socket\\r\\n"
     """
-    return MARK + _line([_cell(key) for key in keys], Layout(",", []), _SEPARATORS)
+    return MARK + _line([cell_text(key) for key in keys], Layout(",", []), _SEPARATORS)
+
+
+def header_line(table: Layout) -> str:
+    """Return the header of a table, quoted so that its separator is evident."""
+    return _line(table.names, table, _SEPARATORS)
 
 
 def rows(items: Iterable[Mapping[str, Any]], keys: Sequence[str]) -> str:
@@ -325,7 +330,7 @@ def rows(items: Iterable[Mapping[str, Any]], keys: Sequence[str]) -> str:
     "'=1+1,-1\\r\\n,true\\r\\n"
     """
     form = Layout(",", [])
-    return "".join(_line([_cell(item.get(key)) for key in keys], form) for item in items)
+    return "".join(_line([cell_text(item.get(key)) for key in keys], form) for item in items)
 
 
 def continuation(items: Sequence[Mapping[str, Any]], table: Layout, protect: bool) -> str:
@@ -337,12 +342,12 @@ def continuation(items: Sequence[Mapping[str, Any]], table: Layout, protect: boo
         ValueError: a key is not a column of the table.
     """
     keys = keys_of(items)
-    names = table.names or [_cell(key, protect) for key in keys]
+    names = table.names or [cell_text(key, protect) for key in keys]
     if not names:
         raise ValueError("the rows have no columns")
 
     places = {name: place for place, name in enumerate(unique(names))}
-    columns = {key: places.get(key, places.get(_cell(key))) for key in keys}
+    columns = {key: places.get(key, places.get(cell_text(key))) for key in keys}
     by_place = {place: key for key, place in columns.items()}
     for key, place in columns.items():
         if place is None or by_place[place] != key:
@@ -353,12 +358,12 @@ def continuation(items: Sequence[Mapping[str, Any]], table: Layout, protect: boo
 
     ordered = [by_place.get(place) for place in range(len(names))]
     return ("" if table.names else _line(names, table, _SEPARATORS)) + "".join(
-        _line(["" if key is None else _cell(item.get(key), protect) for key in ordered], table)
+        _line(["" if key is None else cell_text(item.get(key), protect) for key in ordered], table)
         for item in items
     )
 
 
-def _cell(value: Any, protect: bool = True) -> str:
+def cell_text(value: Any, protect: bool = True) -> str:
     """Return a value as a cell: texts as they are, None as nothing, everything else as JSON."""
     if value is None:
         return ""
