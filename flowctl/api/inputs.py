@@ -13,7 +13,7 @@ from flowctl.api.problems import RejectedInput
 from flowctl.base import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.joining import needs, takes
-from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.messages import Payload, as_given
 from flowctl.model.networks.flow import Socket
 from flowctl.recipe.load import input_checks
 from flowctl.recipe.syntax.json_schema import Violation
@@ -90,7 +90,9 @@ def payloads_of(body: bytes, content_type: str, *, is_named: bool = False) -> Se
     """
     payload = http_bodies.payload_of(body, content_type)
     has_members = not http_bodies.is_text_or_bytes(content_type)
-    return _arguments(payload) if is_named and has_members else [payload]
+    if is_named and has_members:
+        return _arguments(payload)
+    return [as_given(payload) if body else payload]
 
 
 def _arguments(payload: Payload) -> list[Payload]:

@@ -7,7 +7,7 @@ from msgspec import structs
 
 from flowctl.cli.frame.session import read_stdin
 from flowctl.errors import InvalidInput, NotText
-from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.messages import Payload, as_given
 lazy from flowctl.base.text import texts
 lazy from flowctl.services.calls import calls
 
@@ -25,7 +25,8 @@ def read_payloads(data: str | None, *, form: Form, arguments: list[str]) -> list
         if data is not None:
             raise InvalidInput("give DATA or --arg, not both")
         return [_argument(argument, form) for argument in dict.fromkeys(arguments)]
-    return [form(_content(data))]
+    payload = form(_content(data))
+    return [payload if data is None else as_given(payload)]
 
 
 def _content(data: str | None) -> bytes:

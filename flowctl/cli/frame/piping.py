@@ -16,7 +16,7 @@ from flowctl.cli.frame.output import emit_json, print_message, show_lines, show_
 from flowctl.cli.frame.results import whole_result
 from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Answer
-from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.messages import Payload, SendOptions, as_given
 from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.networks.flow import Socket
 from flowctl.output.render.basics.table import builtin
@@ -54,7 +54,7 @@ def payloads_of(stream: BinaryIO, form: Callable[[bytes], Payload]) -> Iterator[
         lines = (line.rstrip(b"\r\n") for line in stream)
     else:
         lines = (line.encode() for line in lines_of(stream))
-    return calls.line_payloads(lines, form)
+    return map(as_given, calls.line_payloads(lines, form))
 
 
 def target_of(control: Control, word: str) -> balancing.SendTarget:

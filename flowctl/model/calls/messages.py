@@ -9,7 +9,7 @@ from msgspec import UNSET, Struct, UnsetType, field, structs
 
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import NO_QUEUE, QueueName
-from flowctl.model.calls.values import Value
+from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.portable.formats.masked_originals import ORIGINAL
 from flowctl.portable.tasks.durations import to_lifetime
@@ -58,6 +58,16 @@ class ObjectPayload(Payload, frozen=True, kw_only=True):
     """An input with parts that JSON cannot carry; it gets its body when it is sent."""
 
     value: object
+
+
+class GivenNone(Payload, frozen=True, kw_only=True):
+    """A `null` that a user has written, and that is not just the absence of an input."""
+
+
+def as_given(payload: Payload) -> Payload:
+    """Return an input that a user has written; a `null` becomes a `GivenNone`."""
+    is_none = payload.body == NULL.body and payload.content_type == JSON and not payload.argument
+    return GivenNone(payload.body) if is_none else payload
 
 
 class Failure(Struct, frozen=True, kw_only=True):
@@ -306,7 +316,7 @@ class Message(Value, frozen=True, kw_only=True):
     timed: bool = False
     """Its plug has delayed it, so a later change of that delay does not concern it."""
     passes_none: bool = False
-    """Its body `null` is a value from a plug; otherwise that body means that there is no input."""
+    """Its body `null` is the value of a plug or a user, and not the absence of an input."""
     reason: str = ""
     """In a dead-letter queue: the reason."""
     origin: QueueName = NO_QUEUE
@@ -343,6 +353,7 @@ class Message(Value, frozen=True, kw_only=True):
             together=together,
             reply_to=reply_to,
             keyed=bool(options.key),
+            passes_none=type(value) is GivenNone,
             sent_at=sent_at,
         )
 
