@@ -1,4 +1,4 @@
-"""Gives the `Decimal` fields of pydantic all digits of a JSON number.
+"""Gives the `Decimal` fields of models all digits of a JSON number.
 
 pydantic parses each number as a float first, but reads a string exactly. Only the validated value
 shows which numbers become a Decimal, so these are passed as strings in a second validation.
@@ -40,6 +40,16 @@ def read_exactly(
 
     _refuse_rounded(written, as_python(value))
     return value
+
+
+def with_decimal_numbers(schema: Any) -> Any:
+    """Return a JSON Schema of msgspec that also allows the numbers which it reads as `Decimal`."""
+
+    def widened(node: dict[str, Any]) -> dict[str, Any]:
+        is_decimal = (node.get("type"), node.get("format")) == ("string", "decimal")
+        return {**node, "type": ["string", "number"]} if is_decimal else node
+
+    return json.loads(json.dumps(schema), object_hook=widened)
 
 
 def _with_quoted_decimals(written: Any, fields: Any) -> Any:

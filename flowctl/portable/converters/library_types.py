@@ -30,7 +30,7 @@ from flowctl.portable.converters.differences import (
     objects,
 )
 from flowctl.portable.converters.exact_comparison import declared_class, is_same
-from flowctl.portable.converters.exact_decimals import read_exactly
+from flowctl.portable.converters.exact_decimals import read_exactly, with_decimal_numbers
 from flowctl.portable.converters.model_patches import Patches
 from flowctl.portable.converters.record_types import check_subclass, subclass_in, subclass_mark
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
@@ -349,5 +349,5 @@ def _msgspec(hint: Any) -> _Codec:
     return _Codec(
         lambda value: json.loads(library.encode(value)),
         lambda value: decoder.decode(dump_as_written(unmarked(value))),
-        lambda: library.schema(hint),
+        lambda: with_decimal_numbers(library.schema(hint)),
     )
