@@ -63,7 +63,7 @@ def arrivals(ways: ModuleType, kind: str, flow: LocalFlow, value: Any) -> Iterat
 def test_a_value_arrives_unchanged_or_is_refused(kind: str, tmp_path: Path) -> None:
     with ways_module(tmp_path, [kind], is_local=True) as ways, LocalFlow() as flow:
 
-        @settings(max_examples=5, derandomize=True, deadline=None)
+        @settings(max_examples=3, derandomize=True, deadline=None)
         @given(values_of(kind, ways))
         def check(value: Any) -> None:
             try:

@@ -17,6 +17,7 @@ import tempfile
 from array import array
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import IO, Any
 
 from flowctl.portable.formats.dictionaries import DICTS
@@ -38,7 +39,7 @@ from flowctl.portable.formats.system import share_read_only
 from flowctl.portable.formats.type_marks import UNSET, Marked, chunk_mark, mark_in, marked
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.formats.value_formats import FORMATS, Source, type_name
-from flowctl.portable.formats.written_numbers import fraction_reader
+from flowctl.portable.formats.written_numbers import dump_as_written, fraction_reader
 
 WRITTEN, FETCHED = ".out", ".in"
 """The suffixes of files: a value that is to be stored, and one that was fetched for a call."""
@@ -55,7 +56,7 @@ class ValueWriter:
     def __init__(self, folder: str = "", owner: str = "") -> None:
         self._folder = folder
         self._owner = owner
-        self._encode = json.JSONEncoder(default=self._reference, **_COMPACT).encode
+        self._encode = partial(dump_as_written, default=self._reference, **_COMPACT)
         self._parts: dict[int, Reference] = {}
         """By the identity of the object, which is written once however often it is encoded."""
         self._paths: list[str] = []

@@ -10,7 +10,7 @@ import logging
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -30,12 +30,17 @@ from flowctl.portable.formats.references import (
 )
 from flowctl.portable.formats.value_files import FETCHED, ValueReader, ValueWriter
 from flowctl.portable.formats.value_formats import FORMATS
+from flowctl.portable.formats.written_numbers import (
+    dump_as_written,
+    fraction_reader,
+    keeping_digits,
+)
 from flowctl.services.control import Control
 from flowctl.services.outages import needing_database
 from flowctl.services.values.stores import current_store, open_value_store
 lazy from flowctl.services.values import transfers
 
-_encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
+_encode = partial(dump_as_written, ensure_ascii=False, separators=(",", ":"))
 
 
 def store_payloads(
@@ -97,7 +102,9 @@ def _write(payload: Payload, folder: str) -> Payload:
         if isinstance(payload, ObjectPayload):
             body = writer.dump(payload.value)
         elif kind in (JSON, ARGUMENTS):
-            body = writer.dump(json.loads(payload.body), payload.body)
+            with keeping_digits():
+                value = json.loads(payload.body, parse_float=fraction_reader())
+                body = writer.dump(value, payload.body)
         else:
             body = writer.dump(payload.body.decode() if kind.startswith("text/") else payload.body)
     except (TypeError, ValueError, OSError) as error:
@@ -150,7 +157,7 @@ def self_contained(control: Control, value: Value) -> Value:
     whole = whole_reference(value.body)
     if whole and whole["type"] == "bytes":
         return Value(b"".join(content(control, value)[1]), BYTES)
-    with _reader(control) as reader:
+    with _reader(control) as reader, keeping_digits():
         body = _encode(reader.load_json(value.body, with_data=True)).encode(
             errors="backslashreplace"
         )
