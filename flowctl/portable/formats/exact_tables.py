@@ -78,7 +78,8 @@ def _check(rows: Sequence[Mapping[str, Any]], text: str, separator: str) -> None
             f"the rows are not written, because reading them would fail: {error}"
         ) from None
 
-    for number, (row, read) in enumerate(itertools.zip_longest(rows, found, fillvalue={}), 1):
+    nothing: dict[str, Any] = {}
+    for number, (row, read) in enumerate(itertools.zip_longest(rows, found, fillvalue=nothing), 1):
         cells = {name: tables.cell_text(value, protect=False) for name, value in row.items()}
         if _filled(cells) == _filled(read) and cells.keys() >= read.keys() and read:
             continue

@@ -56,7 +56,9 @@ class ValueWriter:
     def __init__(self, folder: str = "", owner: str = "") -> None:
         self._folder = folder
         self._owner = owner
-        self._encode = partial(dump_as_written, default=self._reference, **_COMPACT)
+        self._encode: Callable[[Any], str] = partial(
+            dump_as_written, default=self._reference, **_COMPACT
+        )
         self._parts: dict[int, Reference] = {}
         """By the identity of the object, which is written once however often it is encoded."""
         self._paths: list[str] = []

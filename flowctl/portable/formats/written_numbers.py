@@ -90,7 +90,7 @@ def rewrite(body: bytes, **options: Any) -> str:
         return dump_as_written(json.loads(body, parse_float=fraction_reader()), **options)
 
 
-def dump_as_written(value: Any, **options: Any) -> str:
+def dump_as_written(value: Any, /, **options: Any) -> str:
     """Return parsed values as JSON again, with the noted digits; `options` are for `json.dumps`."""
     if not has_noted_digits():
         return json.dumps(value, **options)
