@@ -73,8 +73,7 @@ class _Items:
         is_unchanged = self._item.unchanged.issuperset(map(type, value))
         converted = list(value) if is_unchanged else _items(self._item.dump, value)
         if isinstance(value, _SETS) or cls in _SETS:
-            with suppress(TypeError):  # equal sets give equal JSON
-                converted = sorted(converted, key=unmarked)
+            converted = _in_order(converted)
 
         has_marked = not is_unchanged and Marked in map(type, converted)
         written = join_items(converted) if has_marked else converted
@@ -105,6 +104,15 @@ def _items(convert: Callable[[Any], Any], values: Any) -> list[Any]:
     except Mismatch as error:
         raise error.inside(f"[{len(converted)}]") from None
     return converted
+
+
+def _in_order(written: list[Any]) -> list[Any]:
+    """Sort the items of a set, so that equal sets give equal JSON."""
+    with suppress(TypeError):
+        return sorted(written)
+    with suppress(TypeError):
+        return sorted(written, key=unmarked)
+    return sorted(written, key=repr)
 
 
 def _has_items(value: Any) -> bool:

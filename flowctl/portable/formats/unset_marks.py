@@ -21,7 +21,7 @@ from flowctl.portable.formats.type_marks import UNSET as UNSET
 from flowctl.portable.formats.type_marks import Marked
 
 UNSET_MARK = b'"$flowctl_unset"'
-_MEMBER = rb'"\$flowctl_unset"\s*:\s*\[(?:"(?:[^"\\]++|\\.)*+"|[,\s])*+\]'
+_MEMBER = rb'"\$flowctl_unset"\s*:\s*\[(?:"[^"\\]*(?:\\.[^"\\]*)*"|[,\s])*\]'
 _WITH_COMMA = rb",\s*%b|(?<=\{)\s*%b\s*," % (_MEMBER, _MEMBER)
 """The member with the comma before it, or with the one after it if it is first in its object."""
 _ENVELOPE = (

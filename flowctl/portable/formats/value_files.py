@@ -37,7 +37,7 @@ from flowctl.portable.formats.references import (
 from flowctl.portable.formats.snapshots import Snapshot
 from flowctl.portable.formats.system import share_read_only
 from flowctl.portable.formats.type_marks import UNSET, Marked, chunk_mark, mark_in, marked
-from flowctl.portable.formats.unset_marks import without_marks
+from flowctl.portable.formats.unset_marks import unmarked, without_marks
 from flowctl.portable.formats.value_formats import FORMATS, Source, type_name
 from flowctl.portable.formats.written_numbers import dump_as_written, fraction_reader
 
@@ -225,6 +225,8 @@ class ValueReader:
                 return self._value(reference)
             value = parse(self._json(reference))
             mark = mark_in(reference) if keeps_marks else None
+            if keeps_marks and not (mark or reference[KEY]):
+                return unmarked(value)  # it is no envelope, so `as_data` has not seen its marks
             if mark and "items" in reference:
                 mark = chunk_mark(mark, *reference["items"])
             return Marked(value, mark) if mark else value

@@ -171,7 +171,7 @@ def _schema_at(text: str, indexes: Indexes) -> str:
 def _by_name(text: str) -> dict[str, msgspec.Raw] | None:
     """Return the JSON of each argument; None if they are one large value."""
     try:
-        values = _ARGUMENTS.decode(text.encode() or b"{}")
+        values = _ARGUMENTS.decode(without_marks(text.encode()) or b"{}")
     except msgspec.DecodeError, RecursionError:
         return None
     return None if any(name.startswith("$") for name in values) else values
