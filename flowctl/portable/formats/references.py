@@ -20,6 +20,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from flowctl.portable.formats.lifted_links import lift_links, put_back
 from flowctl.portable.formats.unset_marks import UNSET_MARK
 from flowctl.portable.formats.written_numbers import fraction_reader
 
@@ -63,8 +64,12 @@ def json_reference(value_id: str, body: bytes, length: int | None = None) -> Ref
 
 def inline_reference(body: bytes) -> Reference:
     """Return a reference that contains JSON; `without_marks` relies on the order of its keys."""
-    data = binascii.b2a_base64(body, newline=False).decode()
-    return _with_inside({KEY: "", "type": "json", "size": len(body), "data": data}, body)
+    content, links = lift_links(body)
+    data = binascii.b2a_base64(content, newline=False).decode()
+    reference: Reference = {KEY: "", "type": "json", "size": len(body), "data": data}
+    if links:
+        reference["links"] = links
+    return _with_inside(reference, body)
 
 
 def inline_json(reference: Reference) -> bytes | None:
@@ -72,7 +77,7 @@ def inline_json(reference: Reference) -> bytes | None:
     if reference[KEY] or reference["type"] != "json":
         return None
     try:
-        return binascii.a2b_base64(reference["data"])
+        return put_back(binascii.a2b_base64(reference["data"]), reference.get("links"))
     except ValueError:
         return None
 

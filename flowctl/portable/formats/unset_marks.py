@@ -16,6 +16,7 @@ import binascii
 import re
 from typing import Any
 
+from flowctl.portable.formats.lifted_links import put_back
 from flowctl.portable.formats.masked_originals import without_originals
 from flowctl.portable.formats.type_marks import UNSET as UNSET
 from flowctl.portable.formats.type_marks import Marked
@@ -26,7 +27,7 @@ _WITH_COMMA = rb",\s*%b|(?<=\{)\s*%b\s*," % (_MEMBER, _MEMBER)
 """The member with the comma before it, or with the one after it if it is first in its object."""
 _ENVELOPE = (
     rb'\{"\$flowctl": ?"", ?"type": ?"json", ?"size": ?\d+, ?"data": ?"([\w+/=]*)"'
-    rb'(?:, ?"inside": ?\[[^\]]*\])?\}'
+    rb'(?:, ?"links": ?(\[[^\]]*\]))?(?:, ?"inside": ?\[[^\]]*\])?\}'
 )
 """The reference that carries a marked value outside of any object, once its mark is removed."""
 _WITH_PARTS = frozenset({dict, list, Marked})
@@ -46,7 +47,7 @@ def _content(envelope: re.Match[bytes]) -> bytes:
     import json  # few values have an envelope
 
     try:
-        content = binascii.a2b_base64(envelope[1])
+        content = put_back(binascii.a2b_base64(envelope[1]), json.loads(envelope[2] or "[]"))
         json.loads(content)  # other text could change the JSON around it
     except (ValueError, RecursionError):
         return envelope[0]

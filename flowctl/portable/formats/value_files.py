@@ -29,6 +29,7 @@ from flowctl.portable.formats.references import (
     LARGE,
     MARK,
     Reference,
+    inline_json,
     inline_reference,
     json_reference,
     new_value_id,
@@ -276,7 +277,7 @@ class ValueReader:
         return value
 
     def _json(self, reference: Reference) -> bytes:
-        source = self.source(reference)
+        source = inline_json(reference) or self.source(reference)
         if isinstance(source, bytes):
             return source
         with open(source, "rb") as file:

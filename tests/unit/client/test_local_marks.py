@@ -1,5 +1,6 @@
 """Marks carry types to typed receivers, and no other reader notices them."""
 
+import base64
 import json
 from collections import Counter
 from collections.abc import Iterator
@@ -14,11 +15,12 @@ import pydantic
 import pytest
 
 from flowctl import App, LocalFlow, parallel
+from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.model.calls import field_paths
 from flowctl.model.calls.values import Value
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.formats.unset_marks import without_marks
-from flowctl.portable.formats.value_files import ValueWriter
+from flowctl.portable.formats.value_files import ValueReader, ValueWriter
 from flowctl.services.values.edited_inputs import with_marks
 from tests.support.typed_values import described
 
@@ -112,6 +114,16 @@ def test_a_reader_without_annotations_gets_plain_json() -> None:
 def test_a_field_path_reads_through_marks() -> None:
     assert field_paths.find("1.id", Value(body_of((NINE, {"id": Decimal(7)})))) == "7"
     assert field_paths.find("at.0", Value(body_of({"at": (52, 13)}))) == 52
+
+
+def test_the_link_of_an_approval_is_masked_inside_a_tuple() -> None:
+    value = ("https://example.org/approve/fca_" + "0" * 64, "fca_***")
+    body = body_of(value)
+    assert converter(Any).load(ValueReader(str).load(body, keeps_marks=True)) == value
+
+    recorded = hide_links_in_body(body)
+    assert without_marks(recorded) == b'["https://example.org/approve/fca_***","fca_***"]'
+    assert b"0000" not in base64.b64decode(json.loads(recorded)["data"])
 
 
 def test_a_delivery_to_a_webhook_has_no_marks() -> None:
