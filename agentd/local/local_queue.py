@@ -82,8 +82,8 @@ class LocalQueue:
         self._cancellations = Cancellations()
         self._cancellation = 0
         """The position of the last cancellation that was read."""
-        self._rate_time = 0.0
-        """The time of the rates of processors and sockets, whose waits do not move the clock."""
+        self._rated: list[Admission] = []
+        """The admissions of the processors with a `rate`, whose time is the skipped seconds."""
         self.sent: list[Outgoing] | None = None
         """If it is a list, it gets each message that a call sends."""
         self.is_paused = False
@@ -104,11 +104,13 @@ class LocalQueue:
             runner.recorded = RecordedContexts(self._run_request)
             runner.publish = self._publish_committed
 
-            admission = Admission(self, self._clock)
+            admission = Admission(self, self._clock, is_local=True)
             admission.assign(runner.assignment)
             self._held_lengths |= held_lengths(runner.assignment)
             admission.tasks = runner.tasks
             admission.cancellations = self._cancellations
+            if admission.rate.per_second or admission.socket_rates:
+                self._rated.append(admission)
 
             for queue, route in runner.triage.routes.items():
                 self._runners[queue] = runner
@@ -126,7 +128,30 @@ class LocalQueue:
         """
         if self._has_messages():
             return self._clock.skipped
-        return self._clock.skipped + min(self.scheduler.due_in, self._held_due_in)
+        return self._clock.skipped + min(
+            self.scheduler.due_in, self._held_due_in, self._rate_due_in()
+        )
+
+    def _rate_due_in(self) -> float:
+        """Return the seconds until a `rate` lets a queued or waiting call start."""
+        if self.is_paused or not self._rated:
+            return inf
+        waits = [self._rate_wait(queue) for queue in self._broker.first_messages(self._runners)]
+        waits += [admission.next_start(self._clock.skipped) for admission in self._rated]
+        return min(filter(None, waits), default=inf) + _MIN_SKIP
+
+    def _rate_wait(self, queue: QueueName) -> float:
+        """Return the seconds for which a `rate` keeps the calls of a queue from starting."""
+        socket = self._runners[queue].triage.routes[queue].socket
+        return self._admissions[queue].socket_wait(socket.name, self._clock.skipped)
+
+    def _waits_for_rate(self, queue: QueueName) -> bool:
+        """Return whether the messages stay in a queue; those that are only stored do not."""
+        route = self._runners[queue].triage.routes[queue]
+        is_stored = route.socket.spec.has_partitions or (
+            route.inbound and route.inbound.spec.gather
+        )
+        return not is_stored and self._rate_wait(queue) > 0
 
     def run(self, until: float = inf) -> None:
         """Run all that is due until the clock has skipped so many seconds, within the limits.
@@ -193,6 +218,8 @@ class LocalQueue:
         if lengths := {name: most for name, most in self._held_lengths.items() if name in first}:
             for queue in self._control.store.traffic.partitions.full_queues(lengths):
                 del first[queue]
+        if self._rated:
+            return {queue: first[queue] for queue in first if not self._waits_for_rate(queue)}
         return first
 
     def _work(self) -> bool:
@@ -205,7 +232,8 @@ class LocalQueue:
 
         # With `capture`, a function may end this process, so outcomes are recorded at once.
         most = 1 if self._run_request.capture else BATCH
-        has_worked = is_interrupted = False
+        has_worked = self._start_rate_limited()
+        is_interrupted = False
         while len(self._ended) < most and not is_interrupted and self._deliver():
             has_worked = True
             is_interrupted = self._delivery.is_interrupted()
@@ -221,10 +249,31 @@ class LocalQueue:
         self._commit(self._delivery.recorded_first(self._ended))
         return True
 
+    def _start_rate_limited(self) -> bool:
+        """Admit the calls that have waited for a `rate`; return whether one has started."""
+        before = self._calls
+        for admission in self._rated:
+            self._admit_in(admission, [])
+        return self._calls > before
+
     def _run_open_batches(self) -> None:
-        for batch in self._batches.values():
-            while batch.calls:
+        for queue, batch in self._batches.items():
+            while batch.calls and not self._awaits_rate(QueueName(queue), batch):
                 self._run_batch(batch.take())
+
+    def _awaits_rate(self, queue: QueueName, batch: OpenBatch) -> bool:
+        """Return whether a `rate` may let a further call join a batch within the batch's `wait`."""
+        spec = batch.calls[0].route.socket.spec.batch
+        if not (spec and self._rated and self._rate_wait(queue)):
+            return False
+        next_call = self._clock.skipped + min(self._rate_due_in(), self._held_rate_due_in(queue))
+        return next_call <= batch.calls[0].delivered + spec.wait
+
+    def _held_rate_due_in(self, queue: QueueName) -> float:
+        """Return the seconds until a `rate` lets a held call of a socket start."""
+        spec = self._partitioned.get(queue)
+        is_ready = spec and self._control.store.traffic.partitions.outlook({queue: spec}).ready
+        return self._rate_wait(queue) if is_ready else inf
 
     def _deliver(self) -> bool:
         """Admit the next message; return False if there is none."""
@@ -249,19 +298,34 @@ class LocalQueue:
             self._held_due_in = due_in if outlook.used else inf
             return False
 
+        waits = {name: self._rate_wait(name) for name in sockets}
+        rooms = [([name], self._room_of(name)) for name in sockets if not waits[name]]
+        taken = partitions.take(sockets, _WORKER, rooms).calls
+        if not taken and any(waits.values()):
+            self._held_due_in = min(filter(None, (due_in, *waits.values()))) + _MIN_SKIP
+            return False
+
         self._held_due_in = 0.0
-        rooms = [([name], spec.batch.size if spec.batch else 1) for name, spec in sockets.items()]
-        for held in partitions.take(sockets, _WORKER, rooms).calls:
+        for held in taken:
             calls, _ = taken_calls(self._runners[held.queue].triage, [held], inf)
             self._admit(held.queue, calls)
         return True
 
+    def _room_of(self, socket: QueueName) -> int:
+        """Return how many held calls of a socket start together."""
+        spec = self._partitioned[socket]
+        is_rated = spec.rate or self._admissions[socket].rate.per_second
+        return spec.batch.size if spec.batch and not is_rated else 1
+
     def _admit(self, queue: QueueName, calls: list[ActiveCall]) -> None:
-        admission = self._admissions[queue]
         self._active |= {key_of(call.message): call for call in calls}
-        while calls or admission.waiting or admission.rate_limited or admission.reading.entries:
-            self._rate_time += admission.next_start(self._rate_time) + _MIN_SKIP
-            calls = self._carry_out(admission.admit(calls, self._rate_time))
+        self._admit_in(self._admissions[queue], calls)
+
+    def _admit_in(self, admission: Admission, calls: list[ActiveCall]) -> None:
+        """Admit calls until only those are left that wait for a `rate`."""
+        now = self._clock.skipped
+        while calls or admission.reading.entries or admission.can_start(now):
+            calls = self._carry_out(admission.admit(calls, now))
 
     def _carry_out(self, decisions: Decisions) -> list[ActiveCall]:
         """Do what a worker's committer does; return the calls that continue their admission."""
@@ -356,6 +420,7 @@ class LocalQueue:
             self._end_after_quit()
             return True
         batch = self._batches.setdefault(socket.queue, OpenBatch(socket.spec.batch))
+        call.delivered = self._clock.skipped
         batch.add(call)
         while batch.is_full():
             self._run_batch(batch.take())

@@ -528,7 +528,4 @@ def _ignored_settings(assignment: Assignment, *, has_executor: bool) -> list[str
         sentences.append(f"processor {spec.name} runs as you in local runs, not as {spec.run_as}")
     if spec.memory and not has_executor:
         sentences.append(f"the `memory` of processor {spec.name} is not enforced in local runs")
-    limited = [f"processor {spec.name}"] if spec.rate else []
-    limited += [socket.name for socket in assignment.sockets if socket.spec.rate]
-    sentences += [f"the `rate` of {name} delays no calls in local runs" for name in limited]
     return sentences

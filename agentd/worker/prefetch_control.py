@@ -108,11 +108,13 @@ class PrefetchControl:
 
         running = self._sides.in_use.running_calls()
         self._has_claims = any(call.state is CallState.CLAIMED for call in running)
-        by_rate = admission.rate.max_prefetch(len(running) + self._sides.extra, _RATE_SECONDS)
+        now = admission.clock.monotonic()
+        by_rate = self._prefetch_by_rate(len(running) + self._sides.extra, now)
         most = min(most, by_rate) if self.is_open else 0
 
         self._update_lane_turns(running, in_flight)
-        self.due = min(holding.review_at, self._lane_turns.expires_at)
+        pause_end = admission.slow_rates.pause_end(now)
+        self.due = min(holding.review_at, self._lane_turns.expires_at, pause_end)
         by_lane = self._prefetch_by_lane(running, most)
         of_intake = self._partitions.prefetch_by_lane(accepts=accepts)
         in_bulk = {GATHERS, *admission.batch_tasks}
@@ -136,6 +138,14 @@ class PrefetchControl:
         if is_surplus:
             self.note_returned(admission.waiting)
         return not accepts or is_surplus or self._has_overdue_calls()
+
+    def _prefetch_by_rate(self, running: int, now: float) -> int:
+        """Return how many calls the rate of the processor lets the worker hold."""
+        slow_rates = self._admission.slow_rates
+        slow_rates.changes_prefetch = False
+        if slow_rates.of_processor:
+            return slow_rates.of_processor.max_prefetch(running, now)
+        return self._admission.rate.max_prefetch(running, _RATE_SECONDS)
 
     def _update_lane_turns(
         self, running: Sequence[ActiveCall], in_flight: Collection[ActiveCall]
@@ -211,6 +221,8 @@ class PrefetchControl:
         batches = 0 if self.holding.is_stuck or yields else min(most, self.holding.calls)
         for_batches, in_batches = self._sides.batch_prefetch(socket, batches)
         by_rate = self._admission.max_prefetch_of_socket(socket, running, most, _RATE_SECONDS)
+        if not by_rate:  # the place of a batch that ends must not go to further calls
+            return 0
         return min(calls if for_batches is None else for_batches, by_rate + in_batches)
 
     def _has_overdue_calls(self) -> bool:

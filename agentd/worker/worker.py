@@ -46,6 +46,7 @@ from agentd.worker.intake.admission import Admission, Decisions
 from agentd.worker.intake.consumer import Consumer, Tag
 from agentd.worker.intake.handover import Handover
 from agentd.worker.intake.partition_demand import PartitionIntake, taken_calls
+from agentd.worker.intake.slow_rates import SlowRate, note_reservation, request_start
 from agentd.worker.intake.socket_changes import has_lost_socket, needs_new_parameters, new_tasks
 from agentd.worker.intake.triage import Key, Triage, key_of
 from agentd.worker.prefetch_control import PrefetchControl
@@ -58,6 +59,7 @@ from flowctl.errors import Unavailable
 from flowctl.model.addresses import NO_QUEUE, QueueName
 from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.calls.rate_starts import Reservation
 from flowctl.model.cluster.fleet import LONG_CALL, QueueWait
 from flowctl.model.cluster.placement import Assignment
 from flowctl.services.control import Control
@@ -141,6 +143,7 @@ class Worker:
         )
 
         self._committer = self._make_committer(control)
+        self._admission.reserve_start = self._reserve_start
         self._value_transfers = ValueTransfers(
             control,
             self._inbox,
@@ -476,7 +479,8 @@ class Worker:
     def _is_free(self, now: float) -> bool:
         """Return whether this worker accepts calls, and nothing would delay the next one."""
         is_consuming = self._prefetch.is_open and not self.shutdown.has_begun
-        is_delayed = self._admission.waiting or self._admission.delay(now)
+        admission = self._admission
+        is_delayed = admission.waiting or admission.delay(now) or admission.slow_rates.of_processor
         return is_consuming and not is_delayed and self._stable.has_room()
 
     def _admit(self, calls: Collection[ActiveCall]) -> None:
@@ -493,6 +497,15 @@ class Worker:
             self._idle_timer.begin()
         if has_started or calls:
             self._prefetch.note_change()
+        if self._admission.slow_rates.changes_prefetch:
+            self._prefetch.due = 0.0
+
+    def _reserve_start(self, rates: Sequence[SlowRate]) -> None:
+        on_answer = self._inbox.callback_for(partial(self._on_reserved, rates))
+        self._committer.reserve_start(request_start(rates), on_answer)
+
+    def _on_reserved(self, rates: Sequence[SlowRate], reservation: Reservation) -> None:
+        note_reservation(rates, reservation, self._clock.monotonic())
 
     def _on_counted(self, filled: Sequence[QueueName]) -> None:
         # Lower priorities do not wait for calls that cannot end.

@@ -43,6 +43,7 @@ lazy from flowctl.state.calls.open_canvases import OpenCanvases
 lazy from flowctl.state.calls.outbox import Outbox
 lazy from flowctl.state.calls.part_counts import PartCounts
 lazy from flowctl.state.calls.partitions import Partitions
+lazy from flowctl.state.calls.rate_starts import RateStarts
 lazy from flowctl.state.calls.recent_failures import RecentFailures
 lazy from flowctl.state.calls.restarted_keys import RestartedKeys
 lazy from flowctl.state.calls.retried_calls import RetriedCalls
@@ -266,6 +267,8 @@ class Store:
     """The cancellations and plugs that each worker has read, and its release."""
     timers = _repository(lambda: Timers)
     """Messages that wait for a delay or a retry."""
+    rate_starts = _repository(lambda: RateStarts)
+    """The last start within each slow `rate`."""
     queue_traits = _repository(lambda: QueueTraits)
     """The priorities and expiries that senders have used in each queue."""
     replication = _repository(lambda: Replication)

@@ -1,6 +1,6 @@
 """A backup contains the messages that workers hold while RabbitMQ's queues are read, or fails.
 
-The processor may start one call per hour, so its worker holds the next message without starting it.
+A batch waits for minutes for its second value, so the worker holds the first without starting it.
 """
 
 import io
@@ -33,8 +33,8 @@ def net(request: pytest.FixtureRequest, virtual_host: None) -> Iterator[Stage]:
     cluster = start_cluster(request, "servers", kind=AccountCluster)
     with cluster.control() as control:
         made = Stage(cluster, control, "held")
-        made.apply({"slow": made.code_processor(STEPS, "step", rate="1/h")})
-        made.values(made.send("slow.step", [1]))
+        sockets = {"step": {"task": "step", "batch": {"size": 2, "wait": "5m"}}}
+        made.apply({"slow": made.code_processor(STEPS) | {"sockets": sockets}})
         made.send("slow.step", [2])
         yield made
 
@@ -70,7 +70,7 @@ def back_up(net: Stage, *steps: tuple[str, Callable[[], object]]) -> dict[str, i
 
 def test_backup_includes_a_message_held_throughout(net: Stage) -> None:
     assert back_up(net) == {QUEUE: 1}
-    assert net.executions() == ["1"]
+    assert net.executions() == []
     assert net.control.store.traffic.outbox.list_unsent(net.control.clock.now(), 10) == []
 
 

@@ -68,12 +68,11 @@ class KeyLaws:
         )
 
     def _exceeds_rate(self, node: Node) -> bool:
-        """Each worker may start two calls at once, and so may its successor; see docs/known-limits.md."""
         attempts = self._of(node.name)
         if not (cluster := self._flow.cluster):
             return self._is_too_fast(attempts)
         per_turn = cluster.workers if node.keys["rate"].get("scope") == "worker" else 1
-        return self._is_too_fast(attempts, 2 * (cluster.workers + len(cluster.crashes)), per_turn)
+        return self._is_too_fast(attempts, per_turn, per_turn)
 
     def _limit(self, node: Node) -> Iterator[Violation]:
         if not (limit := node.keys.get("limit")):
@@ -133,7 +132,7 @@ class KeyLaws:
         attempts = self._of(node.name)
         if any(a.batch > node.keys.get("batch", {}).get("size", 1) for a in attempts):
             yield Violation("batch too large", node.name)
-        is_rated = "rate" in node.keys and "batch" not in node.keys and not self._is_local
+        is_rated = "rate" in node.keys and "batch" not in node.keys
         if is_rated and self._exceeds_rate(node):
             yield Violation("rate exceeded", node.name)
         most = node.keys.get("retry", {}).get("max", 0) + 1

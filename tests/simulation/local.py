@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 RECORDS = {
     *("schema_version", "sqlite_sequence", "counter", "journal", "event", "lease", "fire"),
-    *("network", "processor", "task", "socket", "plug", "queue_trait", "schedule"),
+    *("network", "processor", "task", "socket", "plug", "queue_trait", "rate_start", "schedule"),
     *("call", "result", "stream_value", "run_tag", "decision", "cancel", "dropped"),
     *("stored_value", "value_chunk", "value_store", "canvas", "canvas_node", "canvas_failure"),
     *("firing", "name_change", "socket_identity", "reused_key", "webhook_address", "part_count"),

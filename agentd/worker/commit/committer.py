@@ -59,6 +59,7 @@ from flowctl.model.calls.held_calls import UNTIL_DECIDED, HeldCall, LimitPlace
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.rate_starts import RateRequest, Reservation
 from flowctl.model.calls.tags import TagRow
 from flowctl.model.cluster.fleet import QueueWait
 from flowctl.model.cluster.reports import process_name
@@ -67,6 +68,8 @@ from flowctl.services.calls import replies
 from flowctl.services.control import Control
 from flowctl.services.priority_broker import physical
 from flowctl.services.queues.backlog import FULL_PAUSE
+
+type _OnReserved = Callable[[Reservation], None]
 
 _RETRY_DELAYS = Backoff(0.05, 5.0)
 """First and longest delay, in seconds, between attempts while state or broker are unavailable."""
@@ -130,6 +133,7 @@ class Committer:
             self._store_arrivals,
             self._hold,
             self._held.set_unread,
+            self._reserve_starts,
             self._record_starts,
             self._count_ready,
             self._record_running,
@@ -251,6 +255,10 @@ class Committer:
             if call.starts_once:
                 call.start_token = new_id()
         self._queue.add(self._record_starts, calls)
+
+    def reserve_start(self, requests: Sequence[RateRequest], on_answer: _OnReserved) -> None:
+        """Reserve one start within all these slow rates."""
+        self._queue.add(self._reserve_starts, [(requests, on_answer)])
 
     def count_ready(self, queues: Sequence[QueueName]) -> None:
         """Report which of these queues have ready messages, after the pending look-ups."""
@@ -543,6 +551,12 @@ class Committer:
 
         if decided:
             self.commit(decided)
+
+    def _reserve_starts(self, jobs: list[tuple[Sequence[RateRequest], _OnReserved]]) -> None:
+        while jobs:  # after an outage, this is repeated with those that are left
+            requests, on_answer = jobs[0]
+            on_answer(self._control.store.rate_starts.reserve(requests))
+            del jobs[0]
 
     def _count_ready(self, queues: list[QueueName]) -> None:
         self._callbacks.on_counted(self._with_ready_messages(queues))

@@ -14,6 +14,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import Enum, auto
 from itertools import chain, islice, takewhile
+from math import inf
 from operator import attrgetter
 
 from msgspec import Struct
@@ -34,6 +35,7 @@ from agentd.worker.intake.field_line import FieldLine
 from agentd.worker.intake.priorities import Backlogs
 from agentd.worker.intake.rate import TokenBucket
 from agentd.worker.intake.returned_line import ReturnedLine
+from agentd.worker.intake.slow_rates import SlowRate, SlowRates, is_slow
 from flowctl.base.clock import Clock
 from flowctl.base.text.formatting import plural
 from flowctl.errors import Malformed
@@ -211,6 +213,28 @@ def limit_rate(call: ActiveCall, admission: Admission) -> Decision | None:
     return Action.WAIT if rate.per_second and rate.refuses(admission.now) else None
 
 
+def limit_slow_rate(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Hold a call until its reserved start, or give it back if the next start is far away."""
+    slow_rates = admission.slow_rates
+    if not slow_rates.all:
+        return None
+
+    socket = call.route.socket
+    now = admission.now
+    rates = slow_rates.of_call(socket.name)
+    if all(rate.allows(now) for rate in rates):
+        return None
+    if slow_rates.pause_far(rates, now):
+        return Action.GIVE_BACK
+
+    if not any(rate.is_coming(now) for rate in rates):
+        # A busy worker leaves the start to the others. A batch fills while executors are busy.
+        if not (socket.spec.batch or admission.executors_of(call).has_room()):
+            return Action.WAIT
+        admission.reserve_start(rates)
+    return Action.STAND_ASIDE if socket.name in slow_rates.of_sockets else Action.WAIT
+
+
 def give_back_delayed(call: ActiveCall, admission: Admission) -> Decision | None:
     """Give back a held call that a rate has delayed, so that its limit counts the real start.
 
@@ -322,6 +346,7 @@ START_RULES: list[Rule] = [
     give_back_paused,
     give_back_unloaded,
     limit_rate,
+    limit_slow_rate,
     give_back_delayed,
     give_back_stale,
     give_back_former_batch,
@@ -399,17 +424,14 @@ class Decisions(Struct):
                 assert call.state is not _RECEIVED, "only a start rule can let a call wait"
 
 
-def _bucket(present: TokenBucket | None, rate: Rate | None, workers: int) -> TokenBucket:
-    """Return the bucket for a rate: the present one, with its tokens, if the limits are equal."""
-    return present if present and present.limits == (rate, workers) else TokenBucket(rate, workers)
-
-
 class Admission:
     """The calls of one processor that wait for their start, and what the rules read."""
 
-    def __init__(self, executors: Executors, clock: Clock) -> None:
+    def __init__(self, executors: Executors, clock: Clock, *, is_local: bool = False) -> None:
         self.executors = executors
         self.clock = clock
+        self._is_local = is_local
+        """Whether this is the only worker that there will be, so that it keeps all rates itself."""
 
         self.waiting: deque[ActiveCall] = deque()
         """In the order in which they start."""
@@ -437,9 +459,14 @@ class Admission:
         self.cancellations = Cancellations()
         self.backlogs = Backlogs()
         self.builtin = BuiltinProcessors(clock)
+        self._begin_without_rates()
 
+    def _begin_without_rates(self) -> None:
         self.rate = TokenBucket(None)
         self.socket_rates: dict[str, TokenBucket] = {}
+        self.slow_rates = SlowRates()
+        self.reserve_start: Callable[[Sequence[SlowRate]], None] = lambda _rates: None
+        """Requests a start within these rates from the database, without waiting for the answer."""
         self.now = 0.0
         """The time that `admit` was given."""
 
@@ -464,13 +491,25 @@ class Admission:
 
         before = (self.rate, self.socket_rates)
         workers = assignment.workers
-        self.rate = _bucket(self.rate, assignment.processor.spec.rate, workers)
+        self.rate = self._bucket(self.rate, assignment.processor.spec.rate, workers)
         self.socket_rates = {
-            socket.name: _bucket(self.socket_rates.get(socket.name), socket.spec.rate, workers)
+            socket.name: self._bucket(self.socket_rates.get(socket.name), socket.spec.rate, workers)
             for socket in assignment.sockets
-            if socket.spec.rate
+            if self._needs_bucket(socket.spec.rate, workers)
         }
-        return before != (self.rate, self.socket_rates) or had_partitions != self.has_partitions
+        has_changed = not self._is_local and self.slow_rates.assign(assignment)
+        has_changed |= before != (self.rate, self.socket_rates)
+        return has_changed or had_partitions != self.has_partitions
+
+    def _needs_bucket(self, rate: Rate | None, workers: int) -> bool:
+        return rate is not None and (self._is_local or not is_slow(rate, workers))
+
+    def _bucket(self, present: TokenBucket | None, rate: Rate | None, workers: int) -> TokenBucket:
+        """Return the bucket for a rate: the present one, with its tokens, if it is unchanged."""
+        rate = rate if self._needs_bucket(rate, workers) else None
+        if present and present.limits == (rate, workers):
+            return present
+        return TokenBucket(rate, workers, is_even=self._is_local)
 
     @property
     def has_work(self) -> bool:
@@ -507,7 +546,7 @@ class Admission:
             else:
                 self._line_up(call)
 
-        if self.rate_limited or self.backlogs.is_used or self.canary:
+        if self.rate_limited or self.backlogs.is_used or self.canary or self.slow_rates.all:
             self._sort_waiting(calls, decisions)
         self._start_waiting(self.waiting, self.executors, decisions)
 
@@ -536,6 +575,11 @@ class Admission:
             name for name in self.rate_limited if not self._socket_delay(name, self.now)
         ]:
             self.put_back(self.rate_limited.pop(socket))
+        if self.slow_rates.of_processor:
+            last_starts = self.slow_rates.last_starts
+            self.waiting = deque(
+                sorted(self.waiting, key=lambda call: last_starts.get(call.route.socket.name, -inf))
+            )
         if line := self.canary:
             self.waiting = line.take_from(self.waiting, calls)
         if self.backlogs.is_used:
@@ -594,7 +638,7 @@ class Admission:
         self, waiting: deque[ActiveCall], executors: Executors, decisions: Decisions
     ) -> None:
         take = executors.take
-        rate = self.rate
+        has_rates = self.socket_rates or self.rate.per_second or self.slow_rates.all
         while waiting:
             call = waiting[0]
             decision = None
@@ -614,7 +658,7 @@ class Admission:
                 return
 
             waiting.popleft()
-            if self.socket_rates or rate.per_second:
+            if has_rates:
                 self._apply_rates(call, decision)
 
     def _include_next(
@@ -663,6 +707,8 @@ class Admission:
                 self.socket_rates[socket].take()
             if self.rate.per_second:
                 self.rate.take()
+            if self.slow_rates.all:
+                self.slow_rates.take(socket, self.now)
 
     def _socket_delay(self, socket: str, now: float) -> float:
         return self.socket_rates[socket].wait(now) if socket in self.socket_rates else 0.0
@@ -673,7 +719,11 @@ class Admission:
 
     def next_start(self, now: float) -> float:
         """Return the seconds until a rate lets a waiting call start; 0 if none waits for a rate."""
-        delays = [max(_SOON, self._socket_delay(socket, now)) for socket in self.rate_limited]
+        fast = self.rate_limited.keys() - self.slow_rates.of_sockets.keys()
+        delays = [max(_SOON, self._socket_delay(socket, now)) for socket in fast]
+        if self.slow_rates.all and (start := self.slow_rates.next_start(self.now)) < inf:
+            delays.append(max(_SOON, start - now))
+
         is_waiting = self.waiting or (self.canary and self.canary.waiting)
         if is_waiting and (delay := self.delay(now)):
             delays.append(delay)
@@ -683,14 +733,27 @@ class Admission:
         self, socket: str, running: Sequence[ActiveCall], most: int, seconds: float
     ) -> int:
         """Return how many calls a socket's rate lets a worker hold for `seconds`, up to `most`."""
-        if not (rate := self.socket_rates.get(socket)):
-            return most
         running_count = sum(call.route.socket.name == socket for call in running)
-        return min(most, rate.max_prefetch(running_count, seconds))
+        if rate := self.socket_rates.get(socket):
+            return min(most, rate.max_prefetch(running_count, seconds))
+        if slow_rate := self.slow_rates.of_sockets.get(socket):
+            return min(most, slow_rate.max_prefetch(running_count, self.clock.monotonic()))
+        return most
+
+    def socket_wait(self, socket: str, now: float) -> float:
+        """Return the seconds until the buckets let a call of a socket start."""
+        return max(self._socket_delay(socket, now), self.delay(now))
+
+    def can_start(self, now: float) -> bool:
+        """Return whether a call waits that the buckets let start."""
+        if any(not self._socket_delay(socket, now) for socket in self.rate_limited):
+            return True
+        return bool(self.waiting) and not self.delay(now)
 
     def is_limited(self, now: float) -> bool:
         """Return whether any rate would delay a call."""
-        return any(rate.wait(now) for rate in (self.rate, *self.socket_rates.values()))
+        is_paused = self.slow_rates.pause_end(now) < inf
+        return is_paused or any(rate.wait(now) for rate in (self.rate, *self.socket_rates.values()))
 
     def put_back(self, calls: Sequence[ActiveCall]) -> None:
         """Let calls that an executor did not start go first."""

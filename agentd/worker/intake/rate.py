@@ -1,4 +1,4 @@
-"""Token bucket for `rate`. Pure; the caller passes the time."""
+"""Token bucket for a fast `rate`; `slow_rates.py` has the others. Pure."""
 
 import sys
 from math import inf
@@ -7,9 +7,12 @@ from flowctl.model.networks.limits import Rate, RateScope
 
 
 class TokenBucket:
-    """Allows `rate.calls` in `rate.per` seconds, with bursts of a tenth of a second's worth."""
+    """Allows `rate.calls` in `rate.per` seconds, with bursts of a tenth of a second's worth.
 
-    def __init__(self, rate: Rate | None, workers: int = 1) -> None:
+    With `is_even` there are no bursts, which suits a clock that is never late.
+    """
+
+    def __init__(self, rate: Rate | None, workers: int = 1, *, is_even: bool = False) -> None:
         self.limits = rate, workers
         self.per_second = 0.0
         """0 if there is no limit."""
@@ -17,7 +20,7 @@ class TokenBucket:
             share = max(1, workers) if rate.scope is RateScope.PROCESSOR else 1
             self.per_second = rate.calls / rate.per / share
         # At least two, or the fraction left at each start would be lost and the rate not reached.
-        self._burst = max(2.0, self.per_second / 10)
+        self._burst = 1.0 if is_even else max(2.0, self.per_second / 10)
         self._tokens = 1.0
         self._reserved = 0
         """Further tokens, which no call can use until they are released."""

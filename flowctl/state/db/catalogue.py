@@ -881,6 +881,16 @@ QUEUE_TRAIT = Declaration(
     backup=Backup.RESTORED,
 )
 
+RATE_START = Declaration(
+    table=traffic_tables.RateStartRow,
+    network=_BY_FOREIGN_KEY,
+    rights=Rights(writes={"agent": "INSERT, UPDATE (at)"}),
+    renaming=Renaming.CASCADES,
+    deletion=Deletion.CASCADES,
+    retention=Kept("A rate has one row, or one for each agent, which each start overwrites."),
+    backup=Backup.RESTORED,
+)
+
 _END_HELD = "UPDATE (reason, due_at, message), DELETE"
 HELD_CALL = Declaration(
     table=traffic_tables.HeldCallRow,

@@ -262,6 +262,18 @@ class QueueTraitRow(Table):
         primary_key = CompositeKey("queue", "trait")
 
 
+class RateStartRow(Table):
+    """The last start within each slow rate; `owner` is the ID of a socket or processor."""
+
+    network = TextField()
+    owner = TextField()
+    agent = TextField()
+    at = TimeColumn()
+
+    class Meta:
+        primary_key = CompositeKey("network", "owner", "agent")
+
+
 class HeldCallRow(Table):
     """Calls that await their partition, their turn or a decision.
 

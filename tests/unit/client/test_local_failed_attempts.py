@@ -145,6 +145,4 @@ def test_ignored_settings_are_named_once(tmp_path: Path) -> None:
     assert [str(warning.message) for warning in shown] == [
         "processor limited runs as you in local runs, not as somebody",
         "the `memory` of processor limited is not enforced in local runs",
-        "the `rate` of processor limited delays no calls in local runs",
-        "the `rate` of limited.f delays no calls in local runs",
     ]

@@ -12,7 +12,8 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from functools import cached_property
+from functools import cached_property, partial
+from math import inf
 
 from msgspec import structs
 
@@ -20,6 +21,7 @@ from flowctl.base.text.formatting import plural
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound
 from flowctl.features.monitoring.rules.bottleneck import (
+    BUSY,
     Limit,
     PlugRate,
     ProcessorLoad,
@@ -44,7 +46,7 @@ from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.cluster.fleet import LongCall, Worker
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.networks.flow import Plug, Processor, Socket, Topology, Track
-from flowctl.model.networks.limits import RateScope
+from flowctl.model.networks.limits import Rate, RateScope
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus
 from flowctl.planning.desired_concurrency import target_concurrency
@@ -428,11 +430,19 @@ class FlowMeter:
         )
 
     def _allowed_rate(self, processor: Processor) -> float:
-        """Return the calls a second that the rate limit of a processor allows; 0 without one."""
-        rate = processor.spec.rate
+        """Return the calls a second that rates allow the processor's backlog; 0 for no limit."""
+        per_second = partial(self._per_second, processor.name)
+        sockets = self._entries.get(processor.name, ())
+        backlogged = [socket for socket in sockets if self._queued[socket.name]] or sockets
+        of_sockets = sum(per_second(socket.spec.rate) for socket in backlogged) or inf
+        allowed = min(per_second(processor.spec.rate), of_sockets)
+        return allowed if allowed < inf else 0.0
+
+    def _per_second(self, processor: str, rate: Rate | None) -> float:
+        """Return the calls a second that a rate allows all workers of a processor."""
         if rate is None:
-            return 0.0
-        workers = len(self._serving.get(processor.name, ())) or 1
+            return inf
+        workers = len(self._serving.get(processor, ())) or 1
         return rate.calls / rate.per * (workers if rate.scope is RateScope.WORKER else 1)
 
     def _utilisation(self, processor: Processor) -> float | None:
@@ -548,13 +558,18 @@ class FlowMeter:
 
     def _task(self, socket: Socket, processor: ProcessorLive, limit: Limit | None) -> ProcessorLive:
         """Return the numbers of a socket: its processor's state, its own figures and verdict."""
+        own_rate = self._per_second(socket.processor, socket.spec.rate)
+        has_free_executors = processor.running > 0 and (processor.utilisation or 0.0) < BUSY
+        is_rate_limited = processor.is_rate_limited or (own_rate < inf and has_free_executors)
+
         numbers = structs.replace(
             processor,
             is_task=True,
             has_long_call=socket.name in self._long_calls,
             utilisation=self._share(socket, processor),
             limiting=limit.reason if limit and limit.socket == socket.name else "",
-            is_rate_limited=processor.is_rate_limited and self._queued[socket.name] > 0,
+            rate_limit=own_rate if own_rate < inf else processor.rate_limit,
+            is_rate_limited=is_rate_limited and self._queued[socket.name] > 0,
         )
         return self._with_calls(numbers, [socket])
 

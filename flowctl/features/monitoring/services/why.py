@@ -239,9 +239,11 @@ def _waiting_reasons(
     )
     are_running = sum(row.unacked or 0 for row in rows) <= busy
     rows = [row for row in rows if (row.ready if are_running else row.due)]
-    if rows:
-        for delay in socket_state.find_obstacles(processor, among=socket_state.DELAYS):
-            yield delay.finding
+    yield from dict.fromkeys(
+        delay.finding
+        for socket in dict.fromkeys(row.target or row.owner for row in rows)
+        for delay in socket_state.find_obstacles(processor, socket, among=socket_state.DELAYS)
+    )
 
     scale_up = f"flowctl scale {name}=+{processor.spec.calls_per_executor}"
     for row in rows:

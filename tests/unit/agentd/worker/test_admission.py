@@ -230,15 +230,15 @@ def test_a_call_that_is_cancelled_later_never_starts(
 
 
 def test_the_rate_holds_calls(admission: Admission, executors: Executors) -> None:
-    assert admission.assign(make_assignment(rate=Rate(calls=2, per=1.0)))
+    assert admission.assign(make_assignment(rate=Rate(calls=8, per=1.0)))
     admission.admit([new("c1"), new("c2")], 0.0)
-    assert (executors.started, admission.delay(0.0)) == (["c1"], 0.5)
-    admission.admit((), 0.5)
+    assert (executors.started, admission.delay(0.0)) == (["c1"], 0.125)
+    admission.admit((), 0.125)
     assert executors.started == ["c1", "c2"]
 
 
-def limit_to_one_a_minute(admission: Admission, owner: str) -> None:
-    rate = Rate(calls=1, per=60.0)
+def limit_to_five_a_second(admission: Admission, owner: str) -> None:
+    rate = Rate(calls=5)
     if owner == "processor":
         admission.assign(make_assignment(rate=rate))
     else:
@@ -257,12 +257,12 @@ def taken(call_id: str, at: float) -> ActiveCall:
 def test_a_held_call_that_is_given_back_does_not_count_for_the_rate(
     admission: Admission, executors: Executors, owner: str
 ) -> None:
-    limit_to_one_a_minute(admission, owner)
+    limit_to_five_a_second(admission, owner)
     late = taken("c2", at=0.0)
     admission.admit([taken("c1", at=0.0), late], 0.0)
     assert admission.admit((), 61.0).stale == [late]
-    admission.admit([taken("c2", at=61.0), taken("c3", at=61.0)], 61.0)
-    assert executors.started == ["c1", "c2"]
+    admission.admit([taken(name, at=61.0) for name in ("c2", "c3", "c4")], 61.0)
+    assert executors.started == ["c1", "c2", "c3"], "the whole burst is left"
 
 
 def taken_at_a_rate(call_id: str, at: float) -> ActiveCall:
@@ -276,32 +276,32 @@ def taken_at_a_rate(call_id: str, at: float) -> ActiveCall:
 def test_a_call_that_a_rate_has_delayed_passes_the_rate_of_its_limit_again(
     admission: Admission, executors: Executors, owner: str
 ) -> None:
-    limit_to_one_a_minute(admission, owner)
+    limit_to_five_a_second(admission, owner)
     admission.admit([taken_at_a_rate("c1", at=0.0)], 0.0)
-    delayed = taken_at_a_rate("c2", at=59.0)
-    admission.admit([delayed], 59.0)
-    assert (admission.admit((), 60.1).stale, executors.started) == ([delayed], ["c1"])
-    admission.admit([taken_at_a_rate("c2", at=60.2)], 60.2)
+    delayed = taken_at_a_rate("c2", at=0.01)
+    admission.admit([delayed], 0.01)
+    assert (admission.admit((), 0.21).stale, executors.started) == ([delayed], ["c1"])
+    admission.admit([taken_at_a_rate("c2", at=0.22)], 0.22)
     assert executors.started == ["c1", "c2"]
 
 
 def test_a_delayed_call_keeps_its_turn_among_other_calls_of_the_processor(
     admission: Admission, executors: Executors
 ) -> None:
-    limit_to_one_a_minute(admission, "processor")
+    limit_to_five_a_second(admission, "processor")
     admission.admit([new("c1")], 0.0)
-    admission.admit([taken_at_a_rate("c2", at=59.0), new("c3"), new("c4")], 59.0)
-    admission.admit((), 60.1)
-    admission.admit([taken_at_a_rate("c2", at=60.2)], 60.2)
+    admission.admit([taken_at_a_rate("c2", at=0.01), new("c3"), new("c4")], 0.01)
+    admission.admit((), 0.21)
+    admission.admit([taken_at_a_rate("c2", at=0.22)], 0.22)
     assert executors.started == ["c1", "c2"]
-    admission.admit((), 120.1)
+    admission.admit((), 0.42)
     assert executors.started == ["c1", "c2", "c3"]
 
 
 def test_a_held_call_that_has_waited_only_for_an_executor_starts(
     admission: Admission, executors: Executors
 ) -> None:
-    limit_to_one_a_minute(admission, "processor")
+    limit_to_five_a_second(admission, "processor")
     executors.room = 0
     admission.admit([taken_at_a_rate("c1", at=0.0)], 0.0)
     executors.room = 1
@@ -312,7 +312,7 @@ def test_a_held_call_that_has_waited_only_for_an_executor_starts(
 def test_an_expired_call_does_not_count_for_the_rate(
     admission: Admission, executors: Executors, owner: str
 ) -> None:
-    limit_to_one_a_minute(admission, owner)
+    limit_to_five_a_second(admission, owner)
     expired = new("c1", expires=NOW - timedelta(days=3650))
     decisions = admission.admit([expired, new("c2"), new("c3")], 0.0)
     assert [call for call, _ in decisions.refused] == [expired]
