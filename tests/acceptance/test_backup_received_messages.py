@@ -29,20 +29,24 @@ def virtual_host(shared_rabbit: RabbitServer) -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def net(request: pytest.FixtureRequest, virtual_host: None) -> Iterator[Stage]:
-    """A network whose only worker, with the account of an agent, holds one message."""
+    """A network whose only worker, with the account of an agent, collects batches."""
     cluster = start_cluster(request, "servers", kind=AccountCluster)
     with cluster.control() as control:
         made = Stage(cluster, control, "held")
         sockets = {"step": {"task": "step", "batch": {"size": 2, "wait": "5m"}}}
         made.apply({"slow": made.code_processor(STEPS) | {"sockets": sockets}})
-        made.send("slow.step", [2])
         yield made
 
 
 @pytest.fixture(autouse=True)
-def held(net: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+def held(net: Stage, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """A new message for each test: one that was often returned would start without its batch."""
     monkeypatch.setattr(backups, "QUIET_PERIOD", 0.0)
+    net.send("slow.step", [1])
     resume(net)
+    yield
+    pause(net)
+    net.command("queue", "purge", "slow.step", "--for-good", "-y")
 
 
 def pause(net: Stage) -> None:
