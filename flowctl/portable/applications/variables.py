@@ -159,11 +159,11 @@ def _fields_of_settings(frames: list[FrameType], listed: list[Any]) -> Iterator[
         alias = field.validation_alias
         choices = getattr(alias, "choices", [alias or f"{source.env_prefix}{name}"])
         for choice in choices:
-            wanted = str(getattr(choice, "path", [choice])[0]).upper()
-            inner = (f"{wanted}{delimiter}".upper(),) if delimiter else ()
-            yield wanted
+            variable = str(getattr(choice, "path", [choice])[0]).upper()
+            inner = (f"{variable}{delimiter}".upper(),) if delimiter else ()
+            yield variable
             yield from (
                 other
                 for other in listed
-                if other.upper().startswith(inner) or wanted == other.upper() != other
+                if other.upper().startswith(inner) or variable == other.upper() != other
             )
