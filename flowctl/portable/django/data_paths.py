@@ -20,7 +20,7 @@ class DataPath(NamedTuple):
     @property
     def path(self) -> str:
         """The absolute path, without links."""
-        return os.path.realpath(self.owner[self.key])
+        return os.path.realpath(str(self.owner[self.key]))
 
     def replace(self, path: str) -> None:
         """Store another path with the type of the present one."""
