@@ -41,31 +41,34 @@ class _SendingFinder:
 
 
 def _check_sends(amqp_class: Any) -> None:
-    from flowctl.portable.celery.other_brokers import checked, names_flowctl, overriding_url
+    from flowctl.portable.celery import other_brokers
 
     create = amqp_class._create_task_sender  # noqa: SLF001
 
     def create_checked(amqp: Any) -> Any:
-        def refuse(problem: str) -> None:
-            if names_flowctl(amqp.app) and not _is_worker():
-                from flowctl.errors import Misconfigured
+        app = amqp.app
 
-                raise Misconfigured(problem)
+        def refuse(task: str) -> None:
+            if other_brokers.names_flowctl(app):
+                _raise_in_sender(other_brokers.why_elsewhere(app, task))
 
-        if problem := overriding_url(amqp.app):
-            refuse(problem)
-        return checked(create(amqp), amqp.app, refuse)
+        if problem := other_brokers.overriding_url(app):
+            _raise_in_sender(problem)
+        return other_brokers.checked(create(amqp), refuse)
 
     amqp_class._create_task_sender = create_checked  # noqa: SLF001
 
 
-def _is_worker() -> bool:
-    """Return whether this process runs tasks.
+def _raise_in_sender(problem: str) -> None:
+    """Raise `Misconfigured`, unless this process runs tasks.
 
     During a migration, Celery's workers finish their chains and retries on the old broker.
     Executors have a separate check.
     """
-    return bool(getattr(sys.modules.get("celery.app.trace"), "_localized", None))
+    if not getattr(sys.modules.get("celery.app.trace"), "_localized", None):
+        from flowctl.errors import Misconfigured
+
+        raise Misconfigured(problem)
 
 
 TRANSPORT_ALIASES.setdefault("flowctl", "flowctl.celery:Transport")

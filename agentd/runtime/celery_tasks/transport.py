@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, NoReturn, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 import kombu
 from flowctl.portable.celery import channel
-from flowctl.portable.celery.other_brokers import checked
+from flowctl.portable.celery.other_brokers import watched
 from flowctl.portable.celery.publishing import TaskMessage
 
 if TYPE_CHECKING:
@@ -58,8 +58,4 @@ def install(app: Any, running: Callable[[str], Sender]) -> None:
     app.amqp.Connection = lambda *_, **__: kombu.Connection(transport=transport_class)
     app._pool = app.amqp._producer_pool = None  # noqa: SLF001
     create = app.amqp._create_task_sender  # noqa: SLF001
-    app.amqp._create_task_sender = lambda: checked(create(), app, _refuse)  # noqa: SLF001
-
-
-def _refuse(problem: str) -> NoReturn:
-    raise RuntimeError(problem)
+    app.amqp._create_task_sender = lambda: watched(create())  # noqa: SLF001

@@ -8,6 +8,7 @@ from typing import Any
 
 URL = "flowctl://"
 _URL_SETTINGS = ("broker_url", "broker_write_url", "broker_read_url")
+_OF_SEND = "the `connection` or `producer` of the send"
 
 
 def uses_flowctl(app: Any) -> bool:
@@ -67,32 +68,42 @@ def scheme_with_transport(urls: Any) -> str:
     return scheme if separator and "+" in scheme else ""
 
 
-def checked(
-    send: Callable[..., Any], app: Any, refuse: Callable[[str], None]
-) -> Callable[..., Any]:
-    """Wrap `send_task_message`, so that `refuse` gets a message before a send to another broker."""
+def checked(send: Callable[..., Any], refuse: Callable[[str], None]) -> Callable[..., Any]:
+    """Wrap `send_task_message`, so that `refuse` gets each task that is for another broker."""
 
     def send_task_message(producer: Any, name: str, *args: Any, **options: Any) -> Any:
         driver = producer.connection.transport.driver_type
         if isinstance(driver, str) and driver != "flowctl":  # tests have mocks
-            refuse(_problem(app, name))
+            refuse(name)
         return send(producer, name, *args, **options)
 
     return send_task_message
 
 
-def _problem(app: Any, task: str) -> str:
-    """Return why a task would go to another broker, and the remedy."""
+def watched(send: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap `send_task_message` in an executor, where only a connection can lead elsewhere.
+
+    Clients import this name: in a task, this package may be that of another release.
+    """
+
+    def refuse(task: str) -> None:
+        raise RuntimeError(_sentence(task, _OF_SEND, "omit that option"))
+
+    return checked(send, refuse)
+
+
+def why_elsewhere(app: Any, task: str) -> str:
+    """Return why an application would send a task to another broker, and the remedy."""
+    if uses_flowctl(app):
+        return _sentence(task, _OF_SEND, "omit that option")
+
     is_write_url = app.conf.broker_write_url != app.conf.broker_url
     setting = _written_name(app, "broker_write_url" if is_write_url else "broker_url")
-    if uses_flowctl(app):
-        cause = "the `connection` or `producer` of the send leads"
-        remedy = "omit that option"
-    else:
-        cause = f"{setting} leads"
-        remedy = f'set it to "{URL}"'
+    return _sentence(task, setting, f'set it to "{URL}"')
 
+
+def _sentence(task: str, cause: str, remedy: str) -> str:
     return (
-        f"{task} was not sent: {cause} to another broker, although the application names flowctl; "
-        f"{remedy}, or use a separate Celery object for the other broker"
+        f"{task} was not sent: {cause} leads to another broker, although the application names "
+        f"flowctl; {remedy}, or use a separate Celery object for the other broker"
     )
