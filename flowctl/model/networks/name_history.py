@@ -197,6 +197,13 @@ class NameHistory:
         prefix = queue_prefix(network)
         return [one for one in self.changes if prefix in (one.old.partition(_MARK)[0], one.new)]
 
+    def replaced_deleted_at(self, network: str) -> datetime | None:
+        """Return when a network was created under the name of a deleted one; None if it was not."""
+        seq = self.key_scope(queue_prefix(network)).partition(_MARK)[2]
+        return next(
+            (one.at for one in self.changes if str(one.seq) == seq and _MARK in one.old), None
+        )
+
     def network_scope(self, network: str) -> str:
         """Return the same as `key_scope` for a network."""
         return self.key_scope(queue_prefix(network)).replace(".", "")

@@ -169,14 +169,22 @@ def _split(
 
 
 def by_removed_socket(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
-    """Split calls into those that can be retried and those whose socket was removed."""
+    """Split calls into those that can be retried and those whose socket was removed.
+
+    A new network under the name of a deleted one has other sockets, whatever their names.
+    """
     known = {(socket.network, socket.name) for socket in control.store.flows.sockets()}
-    gone = {
-        call.id
-        for socket, group in repeating.by_socket(control, calls).items()
-        if socket not in known
-        for call in group
-    }
+    history = control.store.renaming.history()
+
+    gone = set()
+    for (network, socket), group in repeating.by_socket(control, calls).items():
+        if (network, socket) not in known:
+            gone |= {call.id for call in group}
+        elif created_at := history.replaced_deleted_at(network):
+            gone |= {
+                call.id for call in group if call.finished_at and call.finished_at < created_at
+            }
+
     return _split(calls, lambda call: call.id in gone)
 
 

@@ -34,3 +34,18 @@ def test_only_calls_of_removed_sockets_are_left_out(control: Control) -> None:
     assert removed_failures.remove(control, gone) == 1
     assert queues.peek(control, dead) == []
     assert ids(failed_calls.failures(control, failed_calls.Choice())) == ["kept"]
+
+
+def test_the_failures_of_a_deleted_network_are_not_those_of_the_next(control: Control) -> None:
+    failure = Failure(type="KeyError", message="pot")
+    for name in ("former", "own"):
+        apply(control.store, shop())
+        values = {"run_id": RunId(name), "status": CallStatus.FAILED, "failure": failure}
+        commit = finished_commit(name, result=None, finished_at=control.clock.now(), **values)
+        control.store.traffic.recorder.commit([commit])
+        if name == "former":
+            control.store.flows.delete_network("shop")
+
+    found = failed_calls.failures(control, failed_calls.Choice())
+    kept, gone = retry_checks.by_removed_socket(control, found)
+    assert (ids(kept), ids(gone)) == (["own"], ["former"])
