@@ -114,11 +114,15 @@ class KeyLaws:
             return  # it does not apply to all calls
         by = node.keys["debounce"].get("by")
         firsts = {attempt.call: attempt for attempt in reversed(self._of(node.name))}
+        lasts = {attempt.call: attempt for attempt in self._of(node.name)}
         for one, other in combinations(firsts.values(), 2):
             are_rivals = not by or (by == "part" and one.part and one.part == other.part)
             is_soon = abs(one.start - other.start) < self._seconds["quiet"] / 2
             if are_rivals and is_soon:
                 yield Violation("debounced calls run together", node.name)
+            older, newer = sorted((one, other), key=lambda first: first.start)
+            if are_rivals and lasts[older.call].start > newer.start:
+                yield Violation("a retry follows a newer debounced call", node.name)
         sends = zip(flow.sends, self._trial.runs, strict=False)
         own = [(send, run) for send, run in sends if send.target == node.name]
         if "queue" in node.keys or any(send.is_delayed or send.expires for send, _ in own):
