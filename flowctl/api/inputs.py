@@ -7,6 +7,7 @@ Likewise, the empty key among the values and schemas of a socket stands for the 
 from collections.abc import Sequence
 
 import msgspec
+from msgspec import structs
 
 from flowctl.api.openapi import requires_body, takes_text
 from flowctl.api.problems import RejectedInput
@@ -14,9 +15,11 @@ from flowctl.base import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.joining import needs, takes
 from flowctl.model.calls.messages import Payload, as_given
+from flowctl.model.calls.values import JSON
 from flowctl.model.networks.flow import Socket
 from flowctl.recipe.load import input_checks
 from flowctl.recipe.syntax.json_schema import Violation
+from flowctl.services.calls import json_text
 from flowctl.services.calls.http_bodies import UnsupportedType
 lazy from flowctl.services.calls import http_bodies
 
@@ -89,6 +92,8 @@ def payloads_of(body: bytes, content_type: str, *, is_named: bool = False) -> Se
         InvalidInput: the body is not what its type says.
     """
     payload = http_bodies.payload_of(body, content_type)
+    if payload.content_type == JSON:
+        payload = structs.replace(payload, body=json_text.without_own_marks(payload.body))
     has_members = not http_bodies.is_text_or_bytes(content_type)
     if is_named and has_members:
         return _arguments(payload)

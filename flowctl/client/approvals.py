@@ -4,6 +4,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Any
 
+from flowctl.base.caller_warnings import warn_caller
 from flowctl.client.cut_warnings import warn_if_cut
 from flowctl.client.threads import in_thread
 from flowctl.client.values import load_as
@@ -13,7 +14,6 @@ from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.tags import selector
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.converters.scalar_types import Mismatch
-from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.tasks.approvals import Approval
 from flowctl.portable.tasks.pending_approvals import PendingApproval, Tags
 from flowctl.services.control import Control
@@ -55,7 +55,7 @@ class ApprovalClient:
         try:
             value = load_as(self._approval.converter, call.value, control)
         except Mismatch as error:
-            warn_sender(
+            warn_caller(
                 f"{call.socket}: call {call.id} is not listed, because it does not match the "
                 f"annotation: {error.inside('value')}; see `flowctl ls approvals`"
             )

@@ -10,6 +10,7 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
+from flowctl.base.caller_warnings import warn_caller
 from flowctl.base.clock import within
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
@@ -25,7 +26,6 @@ from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.formats.references import MARK
-from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.tasks import handles
 from flowctl.portable.tasks.handles import DeclaredTask, T_co
 from flowctl.services.calls.replies import PendingCall
@@ -295,7 +295,7 @@ class Handle(handles.Handle[T_co]):
     def _warn_of_prefix(self, whole_id: str) -> None:
         is_prefix = whole_id != self.id and whole_id.startswith(self.id)
         if is_prefix and len(self.id) < _SHORTEST_ID:
-            warn_sender(
+            warn_caller(
                 f"a handle has found its call by fewer than {_SHORTEST_ID} digits of the ID, "
                 "which anyone can guess; pass the whole ID"
             )

@@ -3,7 +3,7 @@
 import warnings
 from collections.abc import Iterable
 
-from flowctl.portable.formats.sender_warnings import warn_sender
+from flowctl.base.caller_warnings import warn_caller
 
 _reported: set[str] = set()
 
@@ -11,7 +11,7 @@ _reported: set[str] = set()
 def warn_test(message: str) -> None:
     """Issue a warning that never fails the test, not even under `-W error`."""
     try:
-        warn_sender(message)
+        warn_caller(message)
     except UserWarning as warning:
         warnings.showwarning(warning, UserWarning, "flowctl", 0)
 

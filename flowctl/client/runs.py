@@ -5,6 +5,7 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from typing import Any
 
+from flowctl.base.caller_warnings import warn_caller
 from flowctl.client.cut_warnings import warn_if_cut
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import address_of
@@ -13,7 +14,6 @@ from flowctl.model.calls.run_queries import RunFilter, parse_statuses
 from flowctl.model.calls.tags import selector
 from flowctl.model.cuts import Bounded
 from flowctl.model.listed_runs import ListedRun
-from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.app import App, Task
 from flowctl.portable.tasks.handles import Handle
@@ -74,7 +74,7 @@ class RunClient:
         with self._open() as control:
             cancelled = tagged_cancellations.cancel_own_work(control, selector(tags), force=force)
         if workers := sorted({worker for run in cancelled for worker in run.unconfirmed}):
-            warn_sender(f"these workers have not confirmed the cancellation: {', '.join(workers)}")
+            warn_caller(f"these workers have not confirmed the cancellation: {', '.join(workers)}")
         return [run.run_id for run in cancelled]
 
     def delete_calls(self, tags: Tags, force: bool) -> DeletedCalls:

@@ -260,5 +260,5 @@ def _fields(value: Any) -> dict[str, Any] | None:
     if dataclasses.is_dataclass(value):
         return {
             field.name: getattr(value, field.name) for field in dataclasses.fields(value)
-        } | vars(value)
+        } | getattr(value, "__dict__", {})
     return None

@@ -101,6 +101,12 @@ def test_an_equal_value_of_another_class_arrives_in_a_model(annotation, value):
     assert described(in_model(annotation, value)) == described(value)
 
 
+def test_data_in_a_model_is_not_taken_for_a_mark_or_a_reference():
+    assert in_model(dict, {"$flowctl_unset": ["a"], "a": 1}) == {"$flowctl_unset": ["a"], "a": 1}
+    with pytest.raises(Mismatch, match="would not arrive in a model"):
+        in_model(dict, {"$flowctl": "", "type": "json", "size": 1, "data": "MQ=="})
+
+
 class Status(TextChoices):
     PAID = "paid", "Paid in full"
 
@@ -116,6 +122,7 @@ class Results(dict):
     ("annotation", "value"),
     [
         (str, Status.PAID),
+        (Annotated[str, pydantic.Field(max_length=9)], Status.PAID),
         (str, SafeString("<b>")),
         (int, HTTPStatus.OK),
         (float, np.float64(1.5)),

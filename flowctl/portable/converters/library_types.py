@@ -27,6 +27,7 @@ from flowctl.portable.converters.differences import (
     declared_fields,
     differences,
     field_names,
+    is_equal,
     objects,
 )
 from flowctl.portable.converters.exact_comparison import declared_class, is_same
@@ -36,6 +37,8 @@ from flowctl.portable.converters.record_types import check_subclass, subclass_in
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
 from flowctl.portable.formats.file_copies import FileCopy
 from flowctl.portable.formats.frozen_time import read_frozen_time
+from flowctl.portable.formats.masked_originals import ORIGINAL
+from flowctl.portable.formats.references import KEY, references_in
 from flowctl.portable.formats.type_marks import NO_MARK, UNSET, Mark, Marked, mark_in, marked
 from flowctl.portable.formats.unset_marks import unmarked
 from flowctl.portable.formats.written_numbers import dump_as_written
@@ -106,7 +109,7 @@ class _Library:
             if declared_class(cls) is not declared_class(self._hint):
                 return marked(self._of_subclass(cls).dump(value), subclass_mark(cls, self._hint))
 
-        value = _run(self._codec.validate, value)
+        value = self._validated(value)
         plain = _run(self._codec.dump, value)
         written = marked(plain, self._patches.required_mark(value))
         arrived = self._load(written)  # models can be constructed and changed without their checks
@@ -122,6 +125,12 @@ class _Library:
         if "fields" in mark or "whole" in mark:
             self._refuse_unpatched(value, written, mark)
         return written
+
+    def _validated(self, value: Any) -> Any:
+        """Return the value that is to arrive; pydantic would drop the subclass of a valid one."""
+        valid = _run(self._codec.validate, value)
+        is_subclass = type(value) not in (type(valid), bool) and isinstance(value, type(valid))
+        return value if is_subclass and is_equal(value, valid) else valid
 
     def _load(self, written: Any) -> Any:
         if type(written) is Marked:
@@ -306,6 +315,14 @@ def _pydantic_1(cls: Any) -> _Codec:
     return _with_unset_fields(lambda value: value.json(by_alias=True), read, schema)
 
 
+def _parsed(written: str | bytes) -> Any:
+    """Return the values of a library's JSON; refuse those that a receiver would replace."""
+    text = written.decode() if isinstance(written, bytes) else written
+    if f'"{KEY}' in text and (references_in(text.encode()) or f'"{ORIGINAL}":' in text):
+        raise ValueError(f'a key that begins with "{KEY}" would not arrive in a model; use a dict')
+    return json.loads(text)
+
+
 def _without_mark(value: Any) -> Any:
     if type(value) is not Marked:
         raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
@@ -325,7 +342,7 @@ def _with_unset_fields(
         )
 
     def dump(value: Any) -> Any:
-        written = json.loads(write(value))
+        written = _parsed(write(value))
         unset_fields.add_marks(value, written)
         return written
 
@@ -347,7 +364,7 @@ def _msgspec(hint: Any) -> _Codec:
     library = import_module("msgspec.json")
     decoder = library.Decoder(hint, dec_hook=read_frozen_time)
     return _Codec(
-        lambda value: json.loads(library.encode(value)),
+        lambda value: _parsed(library.encode(value)),
         lambda value: decoder.decode(dump_as_written(unmarked(value))),
         lambda: with_decimal_numbers(library.schema(hint)),
     )

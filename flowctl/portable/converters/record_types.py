@@ -27,8 +27,8 @@ from flowctl.portable.converters.exact_comparison import MISSING, is_same, state
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected, missing_class
 from flowctl.portable.formats import subclasses
 from flowctl.portable.formats.dictionaries import DICTS
+from flowctl.portable.formats.references import KEY
 from flowctl.portable.formats.type_marks import (
-    UNSET,
     Mark,
     Marked,
     box,
@@ -170,7 +170,7 @@ class _Record:
             written = marked(written, subclass_mark(type(value), cls))
         elif not self._may_change and len(getattr(value, "__dict__", ())) <= len(dumps):
             return written
-        return marked(written, self._try(value, written)) if declared_fields(cls) else written
+        return written if isinstance(value, tuple) else marked(written, self._try(value, written))
 
     def _load(self, values: Any) -> Any:
         if type(values) is dict and values.keys() == self._loads.keys():
@@ -204,7 +204,7 @@ class _Record:
             raise expected(f"an object with the fields of {self._cls.__name__}", values)
         if values.keys() != steps.keys():
             if self._extra:
-                further = [key for key in values if type(key) is str and key != UNSET]
+                further = [key for key in values if type(key) is str and not key.startswith(KEY)]
                 steps = {**dict.fromkeys(further, getattr(self._extra, direction)), **steps}
             check_names(values, steps, self._required, "field")
         return convert_each(values, steps)

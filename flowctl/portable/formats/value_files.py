@@ -241,12 +241,15 @@ class ValueReader:
     def load_json(self, body: bytes, *, with_data: bool = False) -> Any:
         """Return JSON values; what is not JSON remains a reference.
 
-        If `with_data`, that reference contains its bytes.
+        If `with_data`, that reference contains its bytes. A marked value stays in an envelope.
         """
 
         def replace(reference: Reference) -> Any:
             if reference["type"] not in FORMATS:
-                return _parse(self._json(reference), replace)
+                value = _parse(self._json(reference), replace)
+                if "items" in reference or not (mark := mark_in(reference)):
+                    return value
+                return marked(inline_reference(json.dumps(value).encode()), mark)
             if not (with_data and reference[KEY]):
                 return reference
             with open(self._find(reference[KEY]), "rb") as file:

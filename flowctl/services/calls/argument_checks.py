@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
+from flowctl.base.caller_warnings import warn_caller
 from flowctl.errors import InvalidArguments
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload
@@ -16,7 +17,6 @@ from flowctl.model.networks.flow import Argument, Socket
 from flowctl.portable.converters.record_types import check_names
 from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.formats.references import MARK
-from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.tasks.signatures import arguments_of
 from flowctl.recipe.load.typed_contracts import first_violation, has_validator
@@ -35,7 +35,7 @@ def check(
     The delivery to a webhook may have fields that the task does not declare.
     """
     if not has_validator():
-        warn_sender(
+        warn_caller(
             "a Flow cannot check the types of arguments here, so a wrong type fails the call; "
             "to refuse it at the send, pip install jsonschema-rs"
         )

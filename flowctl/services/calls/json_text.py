@@ -6,6 +6,8 @@ import re
 from flowctl.base import decoding
 from flowctl.errors import InvalidInput, NotText
 from flowctl.portable.formats import json_values
+from flowctl.portable.formats.type_marks import as_data
+from flowctl.portable.formats.unset_marks import UNSET_MARK
 from flowctl.portable.formats.written_numbers import (
     dump_as_written,
     fraction_reader,
@@ -72,6 +74,17 @@ def with_whole_characters(content: str | bytes) -> str | bytes:
     if isinstance(content, bytes):
         return str(with_whole_characters(content.decode("latin-1"))).encode("latin-1")
     return re.sub(_ESCAPE, lambda escape: r"\ufffd" if escape["half"] else escape[0], content)
+
+
+def without_own_marks(body: bytes) -> bytes:
+    """Return normalized JSON from HTTP in which nothing counts as a mark.
+
+    A mark could set the private attributes of a model.
+    """
+    if UNSET_MARK not in body:
+        return body
+    with keeping_digits():
+        return dump_as_written(as_data(_parse(body.decode())), ensure_ascii=False).encode()
 
 
 def refuse_deep(body: bytes) -> None:

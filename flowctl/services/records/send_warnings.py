@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from flowctl.portable.formats.sender_warnings import warn_sender
+from flowctl.base.caller_warnings import warn_caller
 
-_SHOW: ContextVar[Callable[[str], object]] = ContextVar("flowctl_warnings", default=warn_sender)
+_SHOW: ContextVar[Callable[[str], object]] = ContextVar("flowctl_warnings", default=warn_caller)
 
 
 def warn(message: str) -> None:

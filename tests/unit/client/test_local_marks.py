@@ -15,10 +15,12 @@ import pydantic
 import pytest
 
 from flowctl import App, LocalFlow, parallel
+from flowctl.api.inputs import payloads_of
 from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.model.calls import field_paths
 from flowctl.model.calls.values import Value
 from flowctl.portable.converters.conversion import converter
+from flowctl.portable.formats.references import inline_reference
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.formats.value_files import ValueReader, ValueWriter
 from flowctl.services.values.edited_inputs import with_marks
@@ -135,6 +137,23 @@ def test_a_delivery_to_a_webhook_has_no_marks() -> None:
         flow.deliver(forward, body)
         assert (flow.results(sign_up), flow.results(forward)) == ([False], [body])
         assert sign_up.call(admin)
+
+
+def test_a_request_over_http_has_no_marks() -> None:
+    admin = User(name="Eve")
+    admin._is_admin = True
+    users = converter(User)
+    body = json.dumps(users.dump(admin)).encode()
+
+    for given in (body, json.dumps(inline_reference(body)).encode()):
+        (payload,) = payloads_of(given, "application/json")
+        assert not users.load(ValueReader(str).load(payload.body, keeps_marks=True))._is_admin
+
+
+def test_a_value_keeps_its_marks_where_its_stored_parts_are_resolved() -> None:
+    resolved = json.dumps(ValueReader(str).load_json(body_of((1, NINE)))).encode()
+    value = converter(Any).load(ValueReader(str).load(resolved, keeps_marks=True))
+    assert described(value) == described((1, NINE))
 
 
 @dataclass
