@@ -149,7 +149,7 @@ class BatchTask(TypedTask):
             member.fail(result)
             return
         try:
-            result = dump_result(self._signature.result, result) if self._is_typed else result
+            result = dump_result(self._result, result) if self._is_typed else result
             outcome = Emitter(member, member.head, member.offered, limit).finish(result, False)
         except Fault as fault:
             member.fail(fault)

@@ -20,6 +20,7 @@ from flowctl.portable.tasks import app
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.hooks import run_task
 from flowctl.portable.tasks.signatures import Signature, arguments_of, by_position, schema_text
+from flowctl.portable.tasks.untyped_receivers import for_untyped_receivers, has_untyped_parameter
 
 from .authoring import Route
 from .call_tags import CallTags
@@ -74,13 +75,18 @@ class TypedTask(Task):
         result = self._signature.result
         self.result_schema = _RAW if result.name in _BYTES else schema_text(result)
 
+        self._result = result
+        self._yields = self._signature.yields
+        if declared and has_untyped_parameter(declared.app):
+            self._result = for_untyped_receivers(result)
+            self._yields = for_untyped_receivers(self._yields)
+
     def _make_signature(self) -> Signature:
         declared: app.Task[Any, Any] | None = self.declared
         return declared.signature if declared else Signature(self.function, 0, OFFERED)
 
     def call(self, value: Any, form: dict[str, Any], offered: dict[str, Any]) -> Any:
         """Call the function with converted arguments; convert what it returns or yields to JSON."""
-        signature = self._signature
         try:
             args, kwargs = self._load(self._by_name(value, form), offered)
         except Mismatch as error:
@@ -93,13 +99,13 @@ class TypedTask(Task):
             result = self.function(*args, **kwargs)
 
         if type(result) in PLAIN:
-            return dump_result(signature.result, result)
+            return dump_result(self._result, result)
         if inspect.isgenerator(result):
             return self._generate(result)
         if inspect.isasyncgen(result):
             return self._generate_async(result)
         is_pending = inspect.isawaitable(result)
-        return self._await(result) if is_pending else dump_result(signature.result, result)
+        return self._await(result) if is_pending else dump_result(self._result, result)
 
     def _load(
         self, values: dict[str, Any], offered: dict[str, Any]
@@ -123,21 +129,21 @@ class TypedTask(Task):
         return arguments_of(value, self._parameters)
 
     async def _await(self, awaitable: Any) -> Any:
-        return dump_result(self._signature.result, await awaitable)
+        return dump_result(self._result, await awaitable)
 
     def _generate(self, generator: Any) -> Any:
         try:
             while True:
-                yield dump_result(self._signature.yields, next(generator))
+                yield dump_result(self._yields, next(generator))
         except StopIteration as end:
-            return dump_result(self._signature.result, end.value)
+            return dump_result(self._result, end.value)
         finally:
             generator.close()
 
     async def _generate_async(self, generator: Any) -> Any:
         try:
             async for value in generator:
-                yield dump_result(self._signature.yields, value)
+                yield dump_result(self._yields, value)
         finally:
             await generator.aclose()
 

@@ -5,7 +5,7 @@ import json
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo
@@ -49,6 +49,11 @@ def each(values: Any) -> Iterator[Any]:
 @app.task
 def relay(value: Any) -> None:
     echo.send(value)
+
+
+@app.task
+def total() -> tuple[Decimal, datetime]:
+    return Decimal("1.50"), datetime(2030, 1, 31, tzinfo=UTC)
 
 
 class User(pydantic.BaseModel):
@@ -99,6 +104,12 @@ def test_the_results_of_branches_and_the_items_of_a_list_keep_their_types() -> N
         assert described(parallel(echo.s((1,)), echo.s(NINE)).call()) == described(((1,), NINE))
         assert described(echo.map(rows).call()) == described(rows)
         assert described(each.s(rows).call()) == described(rows)
+
+
+def test_an_annotated_result_keeps_its_types_for_a_parameter_without_annotation() -> None:
+    with LocalFlow():
+        assert described((total.s() | echo).call()) == described(total())
+        assert described(total.call()) == described(total())
 
 
 def test_a_tuple_may_contain_a_stored_array() -> None:
