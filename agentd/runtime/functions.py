@@ -22,7 +22,7 @@ from .monitoring import OPENTELEMETRY, SENTRY, flush, monitored
 from .outputs import PLAIN, Emitter
 from .state import State, note_changes
 from .tasks import MAKE, Task
-from .values import JSON, Fault, Outcome, read_input, with_digits, write_value
+from .values import JSON, Fault, Outcome, may_have_fractions, read_input, with_digits, write_value
 from .wire import Wire
 
 if TYPE_CHECKING:
@@ -165,7 +165,7 @@ class Python:
 
     def _call(self, name: str, call: dict[str, Any], body: bytes) -> tuple[Any, dict[str, Any]]:
         task = self._tasks.get(name) or self._find(name)
-        if task.keeps_digits:
+        if task.keeps_digits and ("parts" in call or may_have_fractions(body)):
             return with_digits(call, lambda: self._call_task(task, call, body))
         return self._call_task(task, call, body)
 

@@ -14,6 +14,7 @@ The key `$flowctl_unset` of an object has its marks (`type_marks.py`); only type
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable
 from typing import Any, NoReturn, TypeVar
 
@@ -24,6 +25,7 @@ JSON = "application/json"
 BYTES = "application/octet-stream"
 MARK = b'"$flowctl"'
 """The key of a reference; not that of marks."""
+_FRACTION = re.compile(rb"[\s:,\[]-?\d+[.eE]")
 LARGE = 1 << 20
 """As in `flowctl.portable.formats.references`, which is loaded only if a call needs it."""
 
@@ -160,6 +162,11 @@ def dump_digits(value: Any) -> str:
     from flowctl.portable.formats.written_numbers import dump_as_written
 
     return dump_as_written(value, allow_nan=False, ensure_ascii=False, separators=(",", ":"))
+
+
+def may_have_fractions(body: bytes) -> bool:
+    """Return false if JSON has no number with a point or an exponent, and refers to no file."""
+    return body[:1] not in b'{["' or MARK in body or _FRACTION.search(body) is not None
 
 
 def with_digits(call: dict[str, Any], action: Callable[[], T]) -> T:

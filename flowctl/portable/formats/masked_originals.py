@@ -20,6 +20,8 @@ from typing import Any
 
 ORIGINAL = "$flowctl_original"
 ORIGINAL_MARK = b'"$flowctl_original"'
+_SIGN = ord("$")
+"""A single byte is found much faster than the mark."""
 _MEMBER = rb'"\$flowctl_original"\s*:\s*"[A-Za-z0-9+/=]*"'
 
 
@@ -34,14 +36,14 @@ def pack(original: dict[str, Any]) -> str:
 
 def with_originals(body: bytes) -> bytes:
     """Return a JSON text with its failures as they were raised; the same object if it has none."""
-    if b"$" not in body or ORIGINAL_MARK not in body:
+    if _SIGN not in body or ORIGINAL_MARK not in body:
         return body
     return json.dumps(json.loads(body, object_hook=_restored)).encode()
 
 
 def without_originals(body: bytes) -> bytes:
     """Return a JSON text with only the masked failures; the same object if it has no original."""
-    if b"$" not in body or ORIGINAL_MARK not in body:
+    if _SIGN not in body or ORIGINAL_MARK not in body:
         return body
     return re.sub(rb",\s*" + _MEMBER, b"", body)  # it is never the first member
 

@@ -1,6 +1,7 @@
 """Parse JSON input strictly; errors name the position and a remedy."""
 
 import json
+import os
 import re
 
 from flowctl.base import decoding
@@ -8,16 +9,15 @@ from flowctl.errors import InvalidInput, NotText
 from flowctl.portable.formats import json_values
 from flowctl.portable.formats.type_marks import as_data
 from flowctl.portable.formats.unset_marks import UNSET_MARK
-from flowctl.portable.formats.written_numbers import (
-    dump_as_written,
-    fraction_reader,
-    is_rounded,
-    keeping_digits,
-)
+from flowctl.portable.formats.written_numbers import is_rounded
 lazy from flowctl.base.text import texts
 
 _ESCAPE = r"(?i)\\(?:ud[89ab]\w\w\\ud[c-f]\w\w|(?P<half>ud[89a-f][0-9a-f]{2})|.)"
 _REMEDY = """write text as '"text"', or add --text to call and send"""
+_MARK = os.urandom(8).hex()
+_MARKED_NUMBER = re.compile(f'"{_MARK}([^"]+)"')
+_SHORTER_THAN_INFINITY = 300
+"""Characters of a number without an exponent."""
 
 
 def normalize(content: str | bytes) -> bytes:
@@ -48,16 +48,16 @@ def normalize(content: str | bytes) -> bytes:
 
 
 def _one_line(text: str) -> str:
-    with keeping_digits():
-        value = _parse(text)
-        return dump_as_written(value, ensure_ascii=False, allow_nan=False)
+    line = json_values.dump(_parse(text))
+    return _MARKED_NUMBER.sub(r"\1", line) if _MARK in line else line
 
 
-def _read_fraction(text: str) -> float:
+def _read_fraction(text: str) -> float | str:
+    """Return a number as a marked string, which the encoder leaves as it is; 1e3 as a float."""
+    if len(text) < _SHORTER_THAN_INFINITY and "e" not in text and "E" not in text:
+        return _MARK + text
     number = json_values.finite(text)  # 1e999 is no JSON
-    is_worth_keeping = "e" not in text.lower() or is_rounded(text)
-    read = fraction_reader()
-    return read(text) if read and is_worth_keeping else number
+    return _MARK + text if is_rounded(text) else number
 
 
 _parse = json_values.parser(_read_fraction)
