@@ -24,7 +24,7 @@ def continuation(
     Raises:
         ValueError: a key is not a column of the table, or a row would not be read as it is.
     """
-    rows = [_protected(item, table.names) for item in items] if protect else items
+    rows = [_as_written(item, table.names, protect=protect) for item in items]
     text = tables.continuation(rows, table, protect=False)
 
     if table.names:  # its header is as it is, so only the rows are in question
@@ -60,14 +60,16 @@ def _with_apostrophe(value: Any) -> Any:
     return f"'{value}" if isinstance(value, str) and _FORMULA.match(value) else value
 
 
-def _protected(item: Mapping[str, Any], names: Sequence[str]) -> dict[str, Any]:
-    """Return a row with apostrophes; a column that the file has without one keeps its name."""
+def _as_written(item: Mapping[str, Any], names: Sequence[str], *, protect: bool) -> dict[str, Any]:
+    """Return a row with its apostrophes; a column keeps the spelling that the file has."""
 
     def column(key: str) -> str:
-        is_plain = key in names and _with_apostrophe(key) not in names
-        return key if is_plain else str(_with_apostrophe(key))
+        spellings = (_with_apostrophe(key), key) if protect else (key, _with_apostrophe(key))
+        return str(next((name for name in spellings if name in names), spellings[0]))
 
-    return {column(key): _with_apostrophe(value) for key, value in item.items()}
+    return {
+        column(key): _with_apostrophe(value) if protect else value for key, value in item.items()
+    }
 
 
 def _check(rows: Sequence[Mapping[str, Any]], text: str, separator: str) -> None:

@@ -37,7 +37,7 @@ from flowctl.recipe.syntax.kinds import (
     RecordKind,
     Variants,
 )
-from flowctl.recipe.syntax.long_numbers import compact_json, read_number
+from flowctl.recipe.syntax.long_numbers import exact_json, read_number
 
 
 def read(kind: Kind, node: Node, path: str, notes: Notes) -> Any:
@@ -66,15 +66,15 @@ def _read_by_shape(kind: Anything | Variants | Forms, node: Node, path: str, not
     if isinstance(kind, Forms):
         return read(_chosen_form(kind, node), node, path, notes)
     _refuse_ambiguous(node, path, notes)
-    return compact_json(_exact_value(node))
+    return exact_json(exact_value(node))
 
 
-def _exact_value(node: Node) -> Any:
+def exact_value(node: Node) -> Any:
     """Return the same as `plain_value`, with all digits of its numbers."""
     if isinstance(node, Listing):
-        return [_exact_value(item) for item in node.items]
+        return [exact_value(item) for item in node.items]
     if isinstance(node, MappingNode):
-        return {entry.key: _exact_value(entry.value) for entry in node.entries}
+        return {entry.key: exact_value(entry.value) for entry in node.entries}
     is_written = type(node.value) is float and FLOAT.fullmatch(node.text)
     return read_number(node.text) if is_written else node.value
 

@@ -14,11 +14,13 @@ import json
 import re
 from collections.abc import Callable, Sequence
 from keyword import iskeyword
+from math import isfinite
 from typing import Any
 
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import has_socket, reference_to
 from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step, nodes
+from flowctl.recipe.syntax.long_numbers import LongNumber, exact_json, read_number
 
 _ADDRESS = re.compile(r"([\w-]+/)?[A-Za-z][\w-]*\.[A-Za-z][\w-]*", re.ASCII)
 _SHORT_NAME = re.compile(r"([\w-]+/)?[A-Za-z][\w-]*", re.ASCII)
@@ -55,7 +57,7 @@ def read(text: str, *, has_short_names: bool = False) -> Node:
 
     quoted, quotes = _quote_names(text.replace("\n", " ").strip())
     try:
-        program = _read_node(ast.parse(quoted, mode="eval").body)
+        program = _read_node(_parse(quoted))
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
         offset = getattr(error, "offset", None)
         where = f", at character {offset - sum(at < offset for at in quotes)}" if offset else ""
@@ -67,6 +69,17 @@ def read(text: str, *, has_short_names: bool = False) -> Node:
             message = f"invalid canvas: {node.socket} is not a socket: write processor.socket"
             raise InvalidInput(message, remedy=_REMEDY)
     return program
+
+
+def _parse(text: str) -> ast.expr:
+    """Return the tree of an expression, whose numbers have all their digits."""
+    tree = ast.parse(text, mode="eval").body
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Constant) and type(node.value) is float:
+            if not isfinite(node.value):
+                raise _error_at(node, "the number is out of range")
+            node.value = read_number(ast.get_source_segment(text, node) or "")
+    return tree
 
 
 def _quote_names(text: str) -> tuple[str, list[int]]:
@@ -135,13 +148,9 @@ def _read_call(call: ast.Call) -> Node:
     args = [_read_value(argument) for argument in call.args]
     return Step(
         socket=reference_to(_read_socket(call.func)),
-        args=_compact_json(args) if args else "",
-        named=_compact_json(named) if named else "",
+        args=exact_json(args) if args else "",
+        named=exact_json(named) if named else "",
     )
-
-
-def _compact_json(value: object) -> str:
-    return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
 def _keyword_name(keyword: ast.keyword) -> str:
@@ -161,6 +170,9 @@ def _read_value(expression: ast.expr) -> Any:
             _read_key(k, expression): _read_value(v)
             for k, v in zip(expression.keys, expression.values, strict=True)
         }
+    match expression:
+        case ast.UnaryOp(ast.USub(), ast.Constant(LongNumber() as number)):
+            return read_number(f"-{number.text}")
 
     try:
         value = ast.literal_eval(expression)
@@ -287,8 +299,8 @@ def _written_operand(node: Node) -> str:
 
 def _written_step(step: Step) -> str:
     name = step.socket if _is_plain(step.socket) else json.dumps(step.socket)
-    positional = json.loads(step.args or "[]")
-    named = json.loads(step.named or "{}")
+    positional = json.loads(step.args or "[]", parse_float=read_number)
+    named = json.loads(step.named or "{}", parse_float=read_number)
     arguments = [_json_literal(value) for value in positional]
     arguments += [f"{key}={_json_literal(value)}" for key, value in named.items()]
     return f"{name}({', '.join(arguments)})" if arguments else name
@@ -300,4 +312,4 @@ def _is_plain(name: str) -> bool:
 
 
 def _json_literal(value: object) -> str:
-    return json.dumps(value, ensure_ascii=False)
+    return exact_json(value, " ")

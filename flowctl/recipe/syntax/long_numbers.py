@@ -27,11 +27,17 @@ def read_number(text: str) -> float:
     return number
 
 
-def compact_json(value: Any) -> str:
-    """Return plain values as JSON without spaces, with all digits of each `LongNumber`."""
+def exact_json(value: Any, space: str = "") -> str:
+    """Return plain values as JSON, with all digits of each `LongNumber`.
+
+    `space` follows each comma and colon.
+    """
     if isinstance(value, dict):
-        members = (f"{compact_json(str(key))}:{compact_json(item)}" for key, item in value.items())
-        return "{" + ",".join(members) + "}"
+        members = (
+            f"{exact_json(str(key))}:{space}{exact_json(item, space)}"
+            for key, item in value.items()
+        )
+        return "{" + f",{space}".join(members) + "}"
     if isinstance(value, list | tuple):
-        return "[" + ",".join(map(compact_json, value)) + "]"
+        return "[" + f",{space}".join(exact_json(item, space) for item in value) + "]"
     return value.text if isinstance(value, LongNumber) else json.dumps(value, ensure_ascii=False)

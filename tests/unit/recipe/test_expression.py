@@ -99,3 +99,8 @@ def test_invalid_canvas_expressions(text: str, expected: str) -> None:
 
 def test_examples() -> None:
     assert doctest.testmod(expression).failed == 0
+
+
+def test_an_argument_keeps_all_its_digits() -> None:
+    text = 'a.pay(1.123456789012345678901, rates={"low": [-0.10000000000000000001, 1.5]})'
+    assert write(read(text)) == text

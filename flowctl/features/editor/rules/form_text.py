@@ -13,7 +13,7 @@ from typing import Any
 
 from flowctl.errors import Problem, RecipeError
 from flowctl.recipe.load.parse import read_tree
-from flowctl.recipe.load.read import plain_value, read
+from flowctl.recipe.load.read import exact_value, plain_value, read
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import (
     Listing,
@@ -34,6 +34,7 @@ from flowctl.recipe.syntax.kinds import (
     RecordKind,
     Variants,
 )
+from flowctl.recipe.syntax.long_numbers import LongNumber
 
 NOWHERE = Position(0, 0)
 _WORD = re.compile(r"[A-Za-z0-9_./][\w./@<>=~%+-]*(?: [\w./@<>=~%+-]+)*")
@@ -88,6 +89,8 @@ def format_value(kind: Kind, value: Any) -> str:
 
 def _format_nested(value: Any) -> str:
     """Return a value as it is written within a list or mapping in one line."""
+    if isinstance(value, LongNumber):
+        return value.text
     if isinstance(value, Mapping):
         pairs = (
             f"{_format_nested(str(key))}: {_format_nested(member)}" for key, member in value.items()
@@ -193,6 +196,7 @@ def _value(kind: Kind, node: Node) -> Any:
         notes = Notes()
         read(kind, node, "", notes)
         _refuse(notes)
+        return exact_value(node)
     return plain_value(node)
 
 
