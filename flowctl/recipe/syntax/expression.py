@@ -77,7 +77,7 @@ def _parse(text: str) -> ast.expr:
     for node in ast.walk(tree):
         if isinstance(node, ast.Constant) and type(node.value) is float:
             if not isfinite(node.value):
-                raise _error_at(node, "the number is out of range")
+                raise _error_at(node, "an infinite number is not JSON")
             node.value = read_number(ast.get_source_segment(text, node) or "")
     return tree
 
@@ -170,8 +170,9 @@ def _read_value(expression: ast.expr) -> Any:
             _read_key(k, expression): _read_value(v)
             for k, v in zip(expression.keys, expression.values, strict=True)
         }
-    match expression:
-        case ast.UnaryOp(ast.USub(), ast.Constant(LongNumber() as number)):
+    if isinstance(expression, ast.UnaryOp) and isinstance(expression.op, ast.USub):
+        number = getattr(expression.operand, "value", None)
+        if isinstance(number, LongNumber):  # `literal_eval` negates only a plain float
             return read_number(f"-{number.text}")
 
     try:
