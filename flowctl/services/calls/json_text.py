@@ -7,9 +7,15 @@ import re
 from flowctl.base import decoding
 from flowctl.errors import InvalidInput, NotText
 from flowctl.portable.formats import json_values
+from flowctl.portable.formats.masked_originals import ORIGINAL
 from flowctl.portable.formats.type_marks import as_data
 from flowctl.portable.formats.unset_marks import UNSET_MARK
-from flowctl.portable.formats.written_numbers import is_rounded
+from flowctl.portable.formats.written_numbers import (
+    dump_as_written,
+    fraction_reader,
+    is_rounded,
+    keeping_digits,
+)
 lazy from flowctl.base.text import texts
 
 _ESCAPE = r"(?i)\\(?:ud[89ab]\w\w\\ud[c-f]\w\w|(?P<half>ud[89a-f][0-9a-f]{2})|.)"
@@ -49,6 +55,11 @@ def normalize(content: str | bytes) -> bytes:
 
 def _one_line(text: str) -> str:
     line = json_values.dump(_parse(text))
+
+    # Screens omit that member, so an approver would not see what the task gets.
+    if f'"{ORIGINAL}": ' in line:
+        raise InvalidInput(f'the key "{ORIGINAL}" is reserved for flowctl', remedy="rename it")
+
     return _MARKED_NUMBER.sub(r"\1", line) if _MARK in line else line
 
 
@@ -84,7 +95,8 @@ def without_own_marks(body: bytes) -> bytes:
     if UNSET_MARK not in body:
         return body
     with keeping_digits():
-        return dump_as_written(as_data(_parse(body.decode())), ensure_ascii=False).encode()
+        value = json.loads(body, parse_float=fraction_reader())
+        return dump_as_written(as_data(value), ensure_ascii=False).encode()
 
 
 def refuse_deep(body: bytes) -> None:

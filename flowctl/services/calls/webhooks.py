@@ -21,8 +21,6 @@ from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.secret import Secret
 from flowctl.model.networks.webhooks import REFUSED, Scheme, Webhook
 from flowctl.portable.formats.references import ids_in, references_in
-from flowctl.portable.formats.type_marks import as_data
-from flowctl.portable.formats.unset_marks import UNSET_MARK
 from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import Control
 lazy from flowctl.model.calls import field_paths, webhook_signatures
@@ -185,19 +183,12 @@ def _value(socket: Socket, body: bytes, content_type: str) -> Payload:
         if whole != text and not webhook.raw:
             name = socket.address
             _log.warning("webhook %s: half a character in a delivery became U+FFFD", name)
-        return _as_data(calls.json_payload(whole))
+        return Payload(body=json_text.without_own_marks(calls.json_payload(whole).body))
 
     value = payload_of(body, content_type, read_json)
     is_wrapped = is_form(body, content_type) and webhook.signature in (Scheme.GITHUB, Scheme.SLACK)
     document = field_paths.find("payload", value) if is_wrapped else None
     return read_json(document) if isinstance(document, str) else value
-
-
-def _as_data(payload: Payload) -> Payload:
-    """Return a delivery in which nothing counts as a mark, which could set private attributes."""
-    if UNSET_MARK not in payload.body:
-        return payload
-    return Payload(body=json.dumps(as_data(json.loads(payload.body))).encode())
 
 
 def _fields_of_raw(socket: Socket, body: bytes, content_type: str) -> Payload:

@@ -8,10 +8,12 @@ import pydantic
 import pytest
 
 from flowctl import App, Composition, LocalFlow
+from flowctl.errors import InvalidInput
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.formats import json_values
 from flowctl.portable.formats.written_numbers import fraction_reader, keeping_digits
+from flowctl.services.calls import json_text
 
 LONG = "1.123456789012345678901"
 JSON = {"Content-Type": "application/json"}
@@ -99,3 +101,10 @@ def test_a_number_that_pydantic_would_round_is_refused(annotation):
         )
         with pytest.raises(Mismatch, match="write it as text"):
             converter(model).load(parse(f'{{"amounts": [{LONG}]}}'))
+
+
+def test_json_of_a_stranger_keeps_its_digits_but_cannot_hide_a_member():
+    body = json_text.normalize(f'{{"amount": {LONG}, "$flowctl_unset": ["amount"]}}')
+    assert LONG.encode() in json_text.without_own_marks(body)
+    with pytest.raises(InvalidInput, match="is reserved for flowctl"):
+        json_text.normalize(r'{"details": 1, "\u0024flowctl_original": "e30="}')
