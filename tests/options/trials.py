@@ -31,6 +31,7 @@ from flowctl.base.system import polling
 from flowctl.cli import app as root
 from flowctl.cli.frame import lazy
 from flowctl.cli.frame.lazy import load as _load
+from flowctl.features.backup.services import task_files
 from flowctl.services.calls.replies import PendingCall
 
 NOW = datetime(2030, 1, 15, 12, 0, 30, tzinfo=UTC)
@@ -216,6 +217,7 @@ def open_trials(folder: Path) -> Iterator[Trials]:
             clock, "time", SimpleNamespace(**vars(time) | {"monotonic": lambda: trials.monotonic})
         )
         patch.setattr(polling, "Event", Pause)
+        patch.setattr(task_files, "BEGIN", 0)  # no agent runs that could answer a backup
         patch.setattr(PendingCall, "_wait_for_news", Pause.wait)
         patch.setattr(typer.main, "get_command", functools.cache(typer.main.get_command))
         patch.setattr(lazy, "load", load)
