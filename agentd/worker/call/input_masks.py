@@ -3,10 +3,9 @@
 These are the values of a hidden input, and the secrets in a failure that a handler receives.
 """
 
+import json
 from collections.abc import Iterator
 from itertools import chain, islice
-
-import msgspec
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.masking import Mask
@@ -16,6 +15,8 @@ from flowctl.model.calls.values import Value
 from flowctl.model.networks.secret import MIN_LENGTH
 from flowctl.portable.formats.masked_originals import ORIGINAL_MARK, hidden_values
 from flowctl.portable.formats.references import SIGN
+from flowctl.portable.formats.type_marks import with_unseen_parts
+from flowctl.portable.formats.unset_marks import UNSET_MARK
 
 MOST_VALUES = 200
 """Of each call; every one is searched in all that it prints."""
@@ -49,7 +50,9 @@ def _texts(value: Value) -> Iterator[str]:
     """Yield the texts and numbers in a value, without the names of its fields."""
     try:
         pending = [decoding.json_value(value.body)]
-    except msgspec.DecodeError, UnicodeError, RecursionError:
+        if UNSET_MARK in value.body:  # the excluded fields and private attributes of models
+            pending.insert(0, json.loads(value.body, object_hook=with_unseen_parts))
+    except ValueError, RecursionError:
         pending = [value.body[:_LONGEST].decode(errors="replace")]
     while pending:
         part = pending.pop()

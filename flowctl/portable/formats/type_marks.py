@@ -37,6 +37,7 @@ UNSET = "$flowctl_unset"
 Mark = dict[str, Any]
 """Marks are shared, and so are never changed."""
 NO_MARK: Mark = {}
+_UNSEEN = ("attributes", "hidden")
 _encode = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
 
 
@@ -145,6 +146,29 @@ def unset_keys(members: dict[str, Any]) -> list[Any]:
 
 def _is_mark(text: Any) -> bool:
     return type(text) is dict or (type(text) is str and text.startswith('{"'))
+
+
+def with_unseen_parts(members: dict[str, Any]) -> dict[str, Any]:
+    """Return an object that has, in place of its mark, only the data which its JSON omits.
+
+    >>> with_unseen_parts(marked({"net": 1}, {"type": "Counter", "hidden": {"tip": box(2)}}))
+    {'net': 1, '$flowctl_unset': {'hidden': {'tip': {'value': 2}}}}
+    """
+    if UNSET not in members:
+        return members
+    seen = {key: item for key, item in members.items() if key != UNSET}
+    unseen = _unseen(mark_in(members))
+    return {**seen, UNSET: unseen} if unseen else seen
+
+
+def _unseen(part: Any) -> Any:
+    """Return the attributes and hidden fields in a part of a mark, at their places."""
+    if type(part) is list:
+        return {str(index): found for index, item in enumerate(part) if (found := _unseen(item))}
+    if type(part) is not dict:
+        return None
+    inner = {key: item if key in _UNSEEN else _unseen(item) for key, item in part.items()}
+    return {key: item for key, item in inner.items() if item}
 
 
 def box(written: Any) -> dict[str, Any]:

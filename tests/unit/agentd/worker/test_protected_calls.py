@@ -18,6 +18,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.flow import PlugKind, Track
 from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus
+from flowctl.portable.formats.type_marks import box, marked
 from tests.support import flows
 
 
@@ -88,6 +89,13 @@ def test_the_values_of_a_hidden_input_are_masked_beside_secrets() -> None:
     call = flows.item(route, body=b'{"cards": [{"number": 41111111, "name": "Ann Lee"}], "n": 1}')
     masked = mask_of(call, Mask(["s3cret"])).hide("1 number: 41111111, Ann Lee, s3cret")
     assert masked == "1 number: ***, ***, ***"
+
+
+def test_an_excluded_field_of_a_hidden_input_is_masked() -> None:
+    route = replace(flows.route(), socket=flows.socket(hide_input=True))
+    login = marked({"n": 1}, {"hidden": {"password": box("hunter22")}})
+    call = flows.item(route, body=json.dumps(login).encode())
+    assert mask_of(call, Mask()).hide("password hunter22") == "password ***"
 
 
 @pytest.mark.parametrize("ending", ["failed", "retrying", "cancelled", "refused"])
