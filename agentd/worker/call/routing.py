@@ -9,6 +9,7 @@ commit sends the same ids.
 happens to the tickets of a call that fails.
 """
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -34,6 +35,7 @@ from flowctl.errors import TooLarge
 from flowctl.model.addresses import QueueName, dead_queue, processor_of
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.chosen_pairs import Choices, ChosenPairs, queues_of, with_choice
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.failed_tickets import (
     LOST_WAY,
@@ -53,7 +55,7 @@ from flowctl.model.calls.plug_messages import (
     with_whole_input,
 )
 from flowctl.model.calls.scatters import Scatter, forking_plugs, send_once
-from flowctl.model.calls.tickets import ABSENT, Tickets, is_lost, reason_of
+from flowctl.model.calls.tickets import ABSENT, Tickets, Unchosen, is_lost, reason_of
 from flowctl.model.calls.values import HIDDEN, NULL, Value, check_size
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
@@ -413,20 +415,46 @@ def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgo
     if not outcome.scatter:
         return send_once(tickets, message, outgoing, unchosen)
 
-    chosen = [plug for plug in plugs if accepts(plug, CallOutput(b""), outcome.routes)]
+    # A value may name a plug that is not among the routes of its call.
+    used = queues_of(outgoing)
+    chosen = [
+        plug
+        for plug in plugs
+        if plug.queue in used or accepts(plug, CallOutput(b""), outcome.routes)
+    ]
     forking = forking_plugs(route.collectors, route.socket.id, chosen)
     is_directed = any(
         output.plug and accepts(plug, output, None) for plug in forking for output in outputs
     )
 
-    scatter = Scatter(tickets, message, route.socket.id, chosen, is_directed=is_directed)
+    scatter = Scatter(tickets, message, route.socket.id, chosen)
+    if not is_directed:
+        return _scattered(scatter, by_output, unchosen)
+
+    queues = [plug.queue for plug in chosen]
+    pairs = ChosenPairs(route.collectors, scatter.open_joins(), message, queues)
+    paired = pairs.keep_joins_of_several(Counter(map(queues_of, by_output)))
+    scatter = Scatter(tickets, message, route.socket.id, chosen, is_directed=True, paired=paired)
+
+    choices: Choices = {}
+    with_pairs = []
+    for messages in by_output:
+        with_pairs.append(pairs.with_tickets(messages, queues_of(messages), choices))
+        choices = with_choice(choices, queues_of(messages))
+    return _scattered(scatter, with_pairs, unchosen) + pairs.absences(choices)
+
+
+def _scattered(
+    scatter: Scatter, by_output: Sequence[Sequence[Outgoing]], unchosen: Unchosen
+) -> list[Outgoing]:
+    """Return the messages for all values of a generator with their tickets, and its absences."""
     absences = scatter.report_choice(unchosen)
     scattered = [
         sent
         for index, messages in enumerate(by_output)
-        for sent in scatter.value(index, len(outputs), messages)
+        for sent in scatter.value(index, len(by_output), messages)
     ]
-    return scattered + absences + (scatter.surplus() if outputs else scatter.end(0, unchosen))
+    return scattered + absences + (scatter.surplus() if by_output else scatter.end(0, unchosen))
 
 
 def _plugs_for(route: CallRoute, outcome: CallEnd) -> list[Plug]:

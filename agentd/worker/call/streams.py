@@ -19,11 +19,11 @@ from typing import NamedTuple
 
 from agentd.worker.call.routing import CallOutput, CallRoute, accepts
 from flowctl.model.addresses import QueueName
+from flowctl.model.calls.chosen_pairs import Choices, ChosenPairs, queues_of, with_choice
 from flowctl.model.calls.commits import Passed
 from flowctl.model.calls.messages import UNKNOWN_TOTAL, Gather, Message, Outgoing
 from flowctl.model.calls.plug_messages import child_message, over_plug
 from flowctl.model.calls.scatters import Scatter
-from flowctl.model.calls.stream_pairs import Choices, StreamPairs, with_choice
 from flowctl.model.calls.tickets import Tickets
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Plug, PlugKind
@@ -215,7 +215,7 @@ class StreamPlugs:
         self._tickets = Tickets.of(assignment.collectors, route.socket.queue, entries)
         self._scatter = Scatter(self._tickets, message, route.socket.id, self.plugs)
         queues = [plug.queue for plug in self.plugs]
-        self._pairs = StreamPairs(self._collectors, self._scatter.open_joins(), message, queues)
+        self._pairs = ChosenPairs(self._collectors, self._scatter.open_joins(), message, queues)
         is_gathered = bool(assignment.collectors.gathers_of(route.socket.id))
         self._has_positions = len(self.plugs) == 1 and not is_gathered
 
@@ -236,7 +236,7 @@ class StreamPlugs:
             ]
             messages = self._scatter.value(position, UNKNOWN_TOTAL, of_value)
             if value.plug is not None or value.routes is not None:
-                chosen = frozenset(outgoing.queue for outgoing in of_value)
+                chosen = queues_of(of_value)
                 messages = self._pairs.with_tickets(messages, chosen, choices)
                 choices = with_choice(choices, chosen)
             sent += messages

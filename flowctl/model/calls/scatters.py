@@ -4,8 +4,8 @@ Each value of a generator gets a position, and a ticket for each gather of the g
 
 For a join behind a generator, each position is usually a separate fork. The whole call is the fork
 if a gather of the generator is on the way to the join (`Collector.forked`), or if the generator
-sends single values into single branches (`is_directed`). A stream cannot know that in advance, and
-pairs such values as it yields them (`stream_pairs.py`).
+sends single values into single branches (`is_directed`). For a join without a rule, a stream, or
+a generator with several values for each branch, pairs these values instead (`chosen_pairs.py`).
 """
 
 from collections.abc import Sequence
@@ -51,10 +51,12 @@ class Scatter:
         plugs: Sequence[Plug],
         *,
         is_directed: bool = False,
+        paired: Sequence[Collector] = (),
     ) -> None:
         """`plugs` are those that it may use.
 
-        If it `is_directed`, a value has chosen one of its `forking_plugs`.
+        If it `is_directed`, a value has chosen one of its `forking_plugs`. The whole call is then
+        the fork, except of the joins that are `paired`.
         """
         collectors = tickets.collectors
         self._given = tickets
@@ -63,7 +65,8 @@ class Scatter:
         self._mark = "" if is_directed else generator_mark(socket_id)
         whole = collectors.joins_of_lists(collectors.gathers_of(socket_id))
         if is_directed:  # the arguments of a join are then different values
-            whole += collectors.forked_joins([plug.queue for plug in plugs])
+            forked = collectors.forked_joins([plug.queue for plug in plugs])
+            whole += [join for join in forked if join not in paired]
         self._tickets = tickets.forked(whole, sender.id)
 
     def open_joins(self) -> list[Collector]:

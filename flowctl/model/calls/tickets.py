@@ -25,6 +25,7 @@ the second item, ticket 1 arrives in an absence. `bill` then has both, and runs 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
+from functools import partial
 
 from msgspec import json, structs
 
@@ -378,8 +379,8 @@ def unite(every: Sequence[Tickets], ended_generator: str = "") -> Tickets:
 
     For a gather, `ended_generator` is the ID of its generator.
 
-    The parts of a ticket become whole again. Of the others, the call continues the one with the
-    deepest position.
+    The parts of a ticket become whole again. Of the others, the call continues one from the fork or
+    generator of its first value: that with the deepest position.
     """
     by_name: defaultdict[str, list[Gather]] = defaultdict(list)
     mark = generator_mark(ended_generator)
@@ -393,15 +394,18 @@ def unite(every: Sequence[Tickets], ended_generator: str = "") -> Tickets:
     carried = {}
     surplus = []
     for name, parts in by_name.items():
-        carried[name], *others = sorted(_merge(parts), key=_preference)
+        forks = list(dict.fromkeys(ticket.call_id for ticket in parts))
+        carried[name], *others = sorted(_merge(parts), key=partial(_preference, forks))
         surplus += [(name, ticket) for ticket in others]
 
     lost = frozenset[str]().union(*(tickets.lost for tickets in every))
     return Tickets(every[0].collectors, carried, scatters, surplus, lost)
 
 
-def _preference(ticket: Gather) -> tuple[object, ...]:
-    return is_late(ticket), -len(position_of(ticket)), ticket.index, ticket.branches
+def _preference(forks: Sequence[str], ticket: Gather) -> tuple[object, ...]:
+    """Return the rank of a ticket; `forks` are the calls that issued those of the values."""
+    depth = len(position_of(ticket))
+    return is_late(ticket), forks.index(ticket.call_id), -depth, ticket.index, ticket.branches
 
 
 def _without_position(ticket: Gather, mark: str) -> Gather:

@@ -16,7 +16,7 @@ def pair(a, b): return [a, b]
 def locate(who):
     assert who != "ann" or os.environ.get("REPAIRED")
     return who
-def read(names):
+def read(names, routes):
     for who in names:
         yield Route(who, plugs=["p.pack"])
         yield Route(who, plugs=["p.locate"])
@@ -24,6 +24,7 @@ def read_then_fail(names):
     for who in names: yield Route(who, plugs=["p.pack"])
     assert os.environ.get("REPAIRED")
     for who in names: yield Route(who, plugs=["p.locate"])
+def known_only(who): return Route(who, plugs=["p.label"] if who != "cem" else [])
 def choose(who): return Route(who, plugs=["p.pack" if who == "bob" else "p.locate"])
 """
 LABEL = ["read pack", "read locate", "pack label argument=a", "locate label argument=b"]
@@ -40,8 +41,8 @@ def flow(monkeypatch):
 
 @pytest.fixture
 def load(flow, tmp_path):
-    def loaded(read, plugs=LABEL):
-        sockets = {"read": read, "pack": "same", "locate": "locate", "each": "each"}
+    def loaded(read, plugs=LABEL, locate="locate"):
+        sockets = {"read": read, "pack": "same", "locate": locate, "each": "each"}
         flow.load(write(tmp_path, CODE, sockets | {"label": "pair"}, plugs))
 
     return loaded
@@ -74,6 +75,13 @@ def test_a_failed_branch_of_a_choice_shifts_no_pair(flow, load, repair, stream, 
         flow.send("p.read", names)
     repair()
     assert (sorted(flow.results("p.label")), waiting(flow)) == (LABELS, [])
+
+
+@pytest.mark.parametrize("stream", [False, True])
+def test_a_value_that_is_stopped_on_its_branch_shifts_no_pair(flow, load, stream):
+    load({"task": "read", "stream": stream}, locate="known_only")
+    flow.send("p.read", ["cem", "bob"])
+    assert (flow.results("p.label"), waiting(flow)) == ([["bob", "bob"]], [])
 
 
 def test_a_retried_stream_continues_its_pairs(flow, load, repair):

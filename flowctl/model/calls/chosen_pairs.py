@@ -1,11 +1,11 @@
-"""The forks of a stream that sends single values into single branches of a join. Pure.
+"""The forks of a generator that sends single values into single branches of a join. Pure.
 
-A stream may never end, so the join cannot wait for its whole call. Instead, the first value of each
-branch belongs to the first fork, the second value to the second fork, and so on. For example, a
-stream yields a parcel, another parcel, and then two addresses: the first parcel gets the first
-address, whichever arrives first.
+The first value of each branch belongs to the first fork, the second value to the second fork, and
+so on. For example, a generator yields a parcel, another parcel, and then two addresses: the first
+parcel gets the first address, whichever arrives first, and also if a gate stops another value.
+The join does not wait for the end of a stream, which may never come.
 
-When the stream ends, absences stand for the values that the shorter branches lack.
+At the end, absences stand for the values that the shorter branches lack.
 """
 
 from collections import defaultdict
@@ -24,21 +24,26 @@ type Choices = Mapping[Queues, int]
 """How many values have chosen each set of queues."""
 
 
+def queues_of(messages: Sequence[Outgoing]) -> Queues:
+    """Return the queues to which some messages go."""
+    return frozenset(outgoing.queue for outgoing in messages)
+
+
 def with_choice(choices: Choices, chosen: Queues) -> Choices:
     """Return the choices after a further value."""
     return {**choices, chosen: choices.get(chosen, 0) + 1}
 
 
 class _Branches(NamedTuple):
-    """The branches from a stream to a join."""
+    """The branches from a generator to a join."""
 
     join: Collector
     queues: list[Queues]
     """For each branch, the plugs that lead to the same arguments; a value may take any of them."""
 
 
-class StreamPairs:
-    """The tickets by which joins pair the values of one call of a stream."""
+class ChosenPairs:
+    """The tickets by which joins pair the values of one call of a generator."""
 
     def __init__(
         self,
@@ -47,11 +52,19 @@ class StreamPairs:
         sender: Message,
         queues: Sequence[QueueName],
     ) -> None:
-        """`joins` are those that have no earlier fork, and `queues` those of the stream's plugs."""
+        """`joins` are those that have no earlier fork, and `queues` those of its plugs."""
         self._collectors = collectors
         self._sender = sender
         forked = collectors.forked_joins(queues) if joins else []
         self._joins = [self._branches(join, queues) for join in joins if join in forked]
+
+    def keep_joins_of_several(self, choices: Choices) -> list[Collector]:
+        """Keep and return the joins to which each branch has several values.
+
+        A single value is for all values of the other branches, so its fork is the whole call.
+        """
+        self._joins = [own for own in self._joins if min(self._counts(own, choices), default=0) > 1]
+        return [branches.join for branches in self._joins]
 
     def with_tickets(
         self, messages: Sequence[Outgoing], chosen: Queues, before: Choices
@@ -71,7 +84,7 @@ class StreamPairs:
         return sent
 
     def absences(self, choices: Choices) -> list[Outgoing]:
-        """Return the absences at the end of the stream."""
+        """Return the absences after the last value."""
         return [absence for branches in self._joins for absence in self._lacking(branches, choices)]
 
     def _lacking(self, branches: _Branches, choices: Choices) -> Iterator[Outgoing]:
