@@ -160,6 +160,10 @@ class Refused(FlowError):
     """For a refused retry: whether the remedy gives up the failed call, or its whole run."""
 
 
+class KeyConflict(Refused):
+    """The key of a send belongs to other work; nothing was sent."""
+
+
 class Withdrawn(FlowError):
     """A canary was withdrawn: the previous version gets all runs again."""
 

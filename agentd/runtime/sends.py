@@ -18,6 +18,7 @@ from contextlib import nullcontext
 from typing import Any, NoReturn
 
 from flowctl.portable.tasks import sending
+from flowctl.portable.tasks.list_keys import item_key
 
 from .commit_hooks import is_after_commit
 from .origins import may_act_for_running_call
@@ -108,22 +109,26 @@ def _refuse_outside_call(request: sending.Request) -> NoReturn:
     sending.refuse_outside_call(request)
 
 
-def _warn_of_other_arguments(call: dict[str, Any], socket: str, key: str, body: bytes) -> None:
-    """Warn if this attempt used a key before with other arguments; the worker merges such sends."""
-    first = call.setdefault("keyed_bodies", {}).setdefault((socket, key), body)
-    if first != body:
-        from flowctl.portable.formats.fingerprints import fingerprint  # its imports take time
+def _checked_key(call: dict[str, Any], socket: str, request: sending.Request, body: bytes) -> str:
+    """Return the key of a send; a value of a list gets one by its content.
 
-        earlier = fingerprint(first)
-        later = fingerprint(body)
-        if earlier.differs(later):
-            log.warning("a key of %s is used again with other arguments, which are dropped", socket)
-        elif earlier.stored != later.stored:
-            log.warning(
-                "a key of %s is used again with a large value of the same size, "
-                "which is dropped without a comparison",
-                socket,
-            )
+    Raises:
+        ValueError: this attempt has used the key with other arguments.
+    """
+    from flowctl.portable.formats.fingerprints import fingerprint  # its imports take time
+
+    if request.items:
+        digest = fingerprint(body, is_named=True).digest
+        return item_key(request.key, digest, request.items.add(digest))
+
+    # The worker merges the sends of one key.
+    first = call.setdefault("keyed_bodies", {}).setdefault((socket, request.key), body)
+    if first != body and not fingerprint(first).matches(fingerprint(body)):
+        raise ValueError(
+            f"{request.task.name}() was not sent: this call has used the key with other arguments; "
+            "put what distinguishes the work into the key"
+        )
+    return request.key
 
 
 def _further_fields(request: sending.Request, nonce: str = "") -> tuple[Any, ...]:
@@ -216,7 +221,7 @@ class Sends(sending.Dispatcher):
     def send_many(self, requests: Sequence[sending.Request]) -> list[Any]:
         """Do the same as `send` for each; those that leave at once share transactions."""
         if is_after_commit.get() and (call := self.own_call()) is not None:
-            return self._send_committed(call, sending.with_positions(requests))
+            return self._send_committed(call, sending.as_list(requests))
         return super().send_many(requests)
 
     def _collect(self, running: dict[str, Any], request: sending.Request) -> SentCall:
@@ -224,7 +229,7 @@ class Sends(sending.Dispatcher):
         fields, size = self._fields(call, request)
         has_further = request.tags or request.separate or request.restart_failed
         further = _further_fields(request) if has_further else ()
-        index = self._add(call, (*fields, *further), size + len(request.key.encode()))
+        index = self._add(call, (*fields, *further), size + len(fields[1].encode()))
         return self._handle(call["id"], index, fields)
 
     def _add(self, call: dict[str, Any], send: tuple[Any, ...], size: int) -> int:
@@ -317,9 +322,13 @@ class Sends(sending.Dispatcher):
                 f"{request.task.name}(): the arguments have {len(body):,} bytes, the limit is "
                 f"{LARGEST >> 20} MiB; store the data elsewhere and send its location"
             )
-        if request.key:
-            _warn_of_other_arguments(call, socket, request.key, body)
-        return (socket, request.key, delay, body.decode(), priority, lifetime), len(body)
+
+        if key := request.key:
+            from flowctl.portable.formats.fingerprints import with_checksums
+
+            body = with_checksums(body, call.get("values") or "")
+            key = _checked_key(call, socket, request, body)
+        return (socket, key, delay, body.decode(), priority, lifetime), len(body)
 
     def _handle(self, parent_id: str, position: int | str, fields: tuple[Any, ...]) -> SentCall:
         from flowctl.portable.tasks.derived_ids import sent_id

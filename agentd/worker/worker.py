@@ -429,13 +429,15 @@ class Worker:
             self._consumer.nack(triaged.unbound)
         if triaged.duplicates:
             self._consumer.ack(triaged.duplicates)
-        if triaged.reused_keys:
-            self._committer.report_reused_keys(triaged.reused_keys)
+        if triaged.rivals:
+            self._committer.judge_rivals(triaged.rivals)
         if (cancellations := self._admission.cancellations).ids:
-            messages = (delivery.message for delivery in batch if isinstance(delivery, Delivery))
-            self._committer.report_cancelled_keys(filter(cancellations.covers, messages))
-            for call in triaged.calls.values():
-                call.arrived_cancelled = cancellations.covers(call.message)
+            self._committer.refuse_late_sends(
+                Outgoing(queue=route.socket.queue, message=delivery.message)
+                for delivery in batch
+                if isinstance(delivery, Delivery) and cancellations.covers(delivery.message)
+                if (route := self._triage.routes.get(delivery.queue))
+            )
         if triaged.unreadable:
             self._in_flight |= {key_of(call.message): call for call, _ in triaged.unreadable}
             self._commit_unrun((), triaged.unreadable)

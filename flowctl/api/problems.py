@@ -10,6 +10,7 @@ from flowctl.errors import (
     CallFailed,
     FlowError,
     InvalidArguments,
+    KeyConflict,
     Malformed,
     PublishFailed,
     RecipeError,
@@ -111,7 +112,7 @@ def status_of(error: FlowError) -> HTTPStatus:
             return HTTPStatus.SERVICE_UNAVAILABLE
         case UnsupportedType():
             return HTTPStatus.UNSUPPORTED_MEDIA_TYPE
-        case InvalidArguments() | CallFailed(kind="schema" | "malformed"):
+        case InvalidArguments() | KeyConflict() | CallFailed(kind="schema" | "malformed" | "key"):
             return HTTPStatus.UNPROCESSABLE_ENTITY
         case _:
             return _STATUSES[exit_codes.code_of(error)]

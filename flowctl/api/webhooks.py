@@ -19,7 +19,7 @@ from flowctl.api.access import Limits, SlowRequest, body_of
 from flowctl.api.problems import problem, status_of
 from flowctl.base.clock import within
 from flowctl.client.session import ClientSession
-from flowctl.errors import FlowError, Misconfigured, NotFound, PublishFailed
+from flowctl.errors import FlowError, KeyConflict, Misconfigured, NotFound, PublishFailed
 from flowctl.model.calls.webhook_signatures import InvalidSignature
 from flowctl.model.networks.flow import Socket
 from flowctl.services.access.secret_keys import PrivateKeys
@@ -66,7 +66,6 @@ class WebhookHandler:
                 )
 
             body = await body_of(request, self._limits)
-            # A repeated ID with another body is for the log: answers reveal nothing.
             with sending(), within(_TIMEOUT), send_warnings.shown_by(_log.warning):
                 return await asyncio.to_thread(self._accept, socket, dict(request.headers), body)
         except FlowError as error:
@@ -89,7 +88,7 @@ class WebhookHandler:
         inputs.refuse_violations(socket, [delivery.payload])
         delivery.check(control, socket)
         # A repeated delivery has the same key, and so the same IDs unless `errors rm` freed it.
-        ids = keys.latest_ids(control, socket.network, delivery.options.key, delivery.ids)
+        ids = keys.latest_ids(control, socket.network, delivery.options, delivery.ids)
         with suppress(calls.CancelledKey):  # a repeat of a delivery that was accepted
             ids = calls.send(control, socket, [delivery.payload], delivery.options, ids=ids)
         # Slack requires this status, and would show a body to its user.
@@ -123,6 +122,8 @@ def _status(error: FlowError) -> HTTPStatus:
 
 
 def _reason(error: FlowError) -> str:
+    if isinstance(error, KeyConflict):
+        return "the ID of the delivery was used before with another body"
     if reason := _REASONS.get(_status(error)):
         return reason
     if isinstance(error, PublishFailed):  # without the ID, which would make each reason a new one

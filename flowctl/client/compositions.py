@@ -36,7 +36,11 @@ def app_of(composition: Composition[Any]) -> Any:
 
 
 def canvas_of(
-    control: Control, composition: Composition[Any], find: Callable[[Any], Socket]
+    control: Control,
+    composition: Composition[Any],
+    find: Callable[[Any], Socket],
+    *,
+    has_key: bool = False,
 ) -> Composed:
     """Return the canvas of a composition, and store its large arguments.
 
@@ -52,7 +56,7 @@ def canvas_of(
         given = (
             arguments(dict(step.value)) if isinstance(step.value, DICTS) else payload(step.value)
         )
-        return sendable(control, socket.network, [given], socket.name)[0].body
+        return sendable(control, socket.network, [given], socket.name, has_key=has_key)[0].body
 
     described = describe(composition.tree, lambda step: sockets[step.target].name, write)
     return decoding.convert(described, Composed)

@@ -421,7 +421,7 @@ class LocalFlow:
         with self._lock:
             messages = calls.messages(self._control, socket, [value], options, ids=ids)
             messages, stored = calls.restart_failed(self._control, socket, messages, options)
-            calls.send_messages(self._control, socket, messages, options.delay, stored)
+            calls.send_messages(self._control, socket, messages, options, stored)
             assert self._queue.sent is not None
             self._queue.sent += [
                 Outgoing(queue=socket.queue, message=message) for message in messages
@@ -433,7 +433,9 @@ class LocalFlow:
     def _send_composition(self, composition: Composition[Any], options: SendOptions) -> Handle[Any]:
         with self._lock:
             self.load(app := app_of(composition))
-            composed = canvas_of(self._control, composition, self._socket)
+            composed = canvas_of(
+                self._control, composition, self._socket, has_key=bool(options.key)
+            )
             begun = canvases.prepare(
                 self._control,
                 composed.program,

@@ -184,7 +184,7 @@ class Pattern(PatternPart):
             NotFound: the socket does not exist.
             InvalidInput: the value cannot be converted to JSON, or the canvas is too large.
         """
-        return self.send_many([value], key=key)[0]
+        return self._send([value], self._options(key))[0]
 
     async def asend(self, value: object = None, *, key: str = "") -> Handle:
         """Return the same as `send`, without blocking the event loop."""
@@ -196,11 +196,14 @@ class Pattern(PatternPart):
         Raises:
             InvalidInput: a value cannot be converted to JSON. None was sent.
         """
+        return self._send(values, self._options(key).for_list())
+
+    def _send(self, values: Iterable[object], options: SendOptions) -> list[Handle]:
         session = self._session()
         payloads = [payload(value) for value in as_given(values)]
         network = session.settings.network
         pending_calls = session.requester.send_canvases(
-            self.node, payloads, self._options(key), network=network
+            self.node, payloads, options, network=network
         )
         return [Handle(session, pending) for pending in pending_calls]
 

@@ -277,7 +277,7 @@ class Socket(PatternPart):
             record = self._find()
         key = key or self._chosen.get("key") or ""
         options = self._options(key, delay or self._chosen.get("delay") or 0.0)
-        ids = calls.send(self._session.control, record, payloads, options)
+        ids = calls.send(self._session.control, record, payloads, options.for_list())
         return [
             Handle(self._session, to_pending_call(record, [call_id]), record) for call_id in ids
         ]

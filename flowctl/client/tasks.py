@@ -59,7 +59,7 @@ class ClusterDispatcher(Dispatcher):
         with sending(count=len(requests)), within(timeout_seconds(first.timeout)):
             session = self._session(first.task.app)
             record = _find(session, first.task)
-            ids = calls.send(session.control, record, payloads, options_of(first))
+            ids = calls.send(session.control, record, payloads, options_of(first).for_list())
         converters = converters_of(first.task)
         return [Handle(session, to_pending_call(record, [id_]), record, *converters) for id_ in ids]
 
@@ -70,7 +70,9 @@ class ClusterDispatcher(Dispatcher):
         with sending():
             session = self._session(app_of(composition))
             with needing_database(session.control, "a composition"):
-                composed = canvas_of(session.control, composition, partial(_find, session))
+                composed = canvas_of(
+                    session.control, composition, partial(_find, session), has_key=bool(key)
+                )
                 (pending,) = session.requester.send_canvases(
                     composed.program,
                     [payload(None)],

@@ -215,6 +215,7 @@ def options_of(request: Request) -> SendOptions:
         is_checked=True,
         tags=request.tags,
         restart_failed=request.restart_failed,
+        items=request.items,
     )
     return options.with_urgency(request.priority, request.expires)
 

@@ -39,6 +39,7 @@ lazy from flowctl.state.calls.former_records import FormerQueues
 lazy from flowctl.state.calls.held_calls import HeldCalls
 lazy from flowctl.state.calls.joins import Joins
 lazy from flowctl.state.calls.left_values import LeftValues
+lazy from flowctl.state.calls.list_keys import ListKeys
 lazy from flowctl.state.calls.open_canvases import OpenCanvases
 lazy from flowctl.state.calls.outbox import Outbox
 lazy from flowctl.state.calls.part_counts import PartCounts
@@ -180,6 +181,8 @@ class Traffic:
     """Cancellations and deletions by tags that are not complete yet."""
     keys = _repository(lambda: ReusedKeys)
     """Keys that are used again after a cancellation."""
+    list_keys = _repository(lambda: ListKeys)
+    """Keys that are used for lists of values."""
     restarts = _repository(lambda: RestartedKeys)
     """Keys that start again after a failure or a cancellation, if the send requests that."""
     settlements = _repository(lambda: Settlements)

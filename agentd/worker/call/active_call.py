@@ -23,7 +23,6 @@ from flowctl.model.calls.dropped_sends import DroppedSends
 from flowctl.model.calls.field_paths import Scalar, StoredField, with_fields
 from flowctl.model.calls.held_calls import LimitPlace
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
-from flowctl.model.calls.keyed_inputs import has_other_arguments
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.tags import TagRow
@@ -129,8 +128,6 @@ class ActiveCall(Struct):
     """The time limit that its executor reported with the line, if the task has its own."""
     redelivered: bool = False
     """Another consumer may have received it and may still run it."""
-    arrived_cancelled: bool = False
-    """Its cancellation was known at its arrival, so a reuse of its key was reported then."""
     suspect: bool = False
     """It was redelivered so often that it may crash its worker: its start is recorded first."""
     lost_starts: int = 0
@@ -338,9 +335,8 @@ class ActiveCall(Struct):
         if delivery.message.reply_to != self.message.reply_to:
             self.joined += (delivery.message,)
 
-        is_same = delivery.redelivered and not has_other_arguments(self.message, delivery.message)
         is_void = any(_generation(tag) != generation for tag in self.tags[:1])
-        if not (is_void or (is_same and self.tags)):
+        if not (is_void or (delivery.redelivered and self.tags)):
             return [delivery.tag]
         replaced = self.take_tags()
         self.tags.append(delivery.tag)

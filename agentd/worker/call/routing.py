@@ -27,6 +27,7 @@ from agentd.worker.call.sent_calls import (
     Send,
     Sends,
     further_calls,
+    keys_of,
     next_input,
     sent_calls,
     socket_of_step,
@@ -67,6 +68,7 @@ from flowctl.model.states import CallStatus
 from flowctl.portable.formats.references import full_size
 from flowctl.portable.tasks.entries import Entry
 lazy from agentd.worker.call.app_requests import app_requests
+lazy from flowctl.model.calls import refused_sends
 
 MAX_HOPS = 1000
 EXPIRED = Failure(type="expired", message=EXPIRED_WHILE_WAITING)
@@ -314,6 +316,7 @@ def add_sends(finished: Finished, route: CallRoute, message: Message, outcome: C
         _add_requests(finished, route, sends, outcome.finished_at)
     finished.sent += tuple(call for call, _ in calls)
     finished.outgoing += tuple(outgoing for _, outgoing in calls)
+    finished.keys = keys_of(sends, route.network, route.names)
     finished.may_repeat = any(send.task_id for send in sends)
     if finished.may_repeat:
         finished.further_calls = further_calls(sends, calls, route.network)
@@ -357,6 +360,13 @@ def skip(route: CallRoute, message: Message, at: datetime) -> Finished:
         failure = Failure(type=OMITTED, message=f"the gather omits a value: {LOST_WAY}")
         finished.call = msgspec.structs.replace(finished.call, failure=failure)
     return finished
+
+
+def resend(route: CallRoute, letter: Message, at: datetime) -> Finished:
+    """Return the commit of the retry of a refused send, which only sends its value again."""
+    record, outgoing = refused_sends.sent_again(letter, route.socket.queue, at)
+    call = _record(route, letter, CallStatus.FINISHED, at, CallEnd(at, at, 0.0), outputs=1)
+    return Finished(call=call, result=NULL, sent=(record,), outgoing=(outgoing,))
 
 
 def _is_dead_letter(outgoing: Outgoing) -> bool:

@@ -19,7 +19,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.values import Value
-from flowctl.model.ids import CallId, new_id
+from flowctl.model.ids import CallId, keyed_call_id, new_id
 from flowctl.model.networks.name_history import NO_NAMES, SocketNames
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus
@@ -125,10 +125,18 @@ def _derived_id(send: Send, index: int, parent_id: str, network: str, names: Soc
     """Return the ID that the executor has derived, from the socket's name in the code."""
     if send.task_id:
         return CallId(own_call_id(network, send.task_id))
-    scope: str = queue_of(network, SocketName(send.socket))
-    if send.key:
-        scope = names.key_scopes.get(send.socket, scope)
-    return CallId(sent_id(parent_id, send.nonce or index, scope, send.key))
+    return CallId(sent_id(parent_id, send.nonce or index, _scope(send, network, names), send.key))
+
+
+def _scope(send: Send, network: str, names: SocketNames) -> str:
+    queue = queue_of(network, SocketName(send.socket))
+    return names.key_scopes.get(send.socket, queue) if send.key else queue
+
+
+def keys_of(sends: Sends, network: str, names: SocketNames) -> dict[CallId, tuple[str, str]]:
+    """Return `Finished.keys` for the result of `sent_calls`."""
+    keys = ((_scope(send, network, names), send.key) for send in sends if send.key)
+    return {keyed_call_id(*key): key for key in keys}
 
 
 def _message_of(send: Send, call_id: CallId, parent: Message | None, at: datetime) -> Message:

@@ -18,7 +18,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.canvas_steps import finish_call, reject
 from agentd.worker.call.partitions import add_place
 from agentd.worker.call.retries import FROM_OUTSIDE, without_restart
-from agentd.worker.call.routing import EXPIRED, CallEnd, forward, is_partial_input, skip
+from agentd.worker.call.routing import EXPIRED, CallEnd, forward, is_partial_input, resend, skip
 from agentd.worker.call.streams import Stream
 from flowctl.errors import TooLarge
 from flowctl.model.addresses import QueueName
@@ -129,6 +129,8 @@ def unrun_commits(
 
 
 def _skipped(call: ActiveCall, at: datetime) -> Finished:
+    if call.message.resends:
+        return resend(call.route, call.message, at)
     if call.forwarded is None:
         return skip(call.route, call.message, at)
     try:

@@ -33,10 +33,10 @@ from agentd.worker.commit.held_calls import HeldCallFeed
 from agentd.worker.commit.outputs import Output, OutputBatch, Outputs
 from agentd.worker.commit.recording import record, record_keyed_tags, record_tags
 from agentd.worker.commit.repeated_keys import (
-    check_held_keys,
-    check_keys,
-    report_cancelled_keys,
-    report_other_arguments,
+    Refusals,
+    as_sent,
+    refuse_late,
+    refuse_other_arguments,
 )
 from agentd.worker.commit.replies import replies_from_record, replies_of, superseded_replies
 from agentd.worker.commit.requests import CallRequest, Serving, serve
@@ -139,8 +139,8 @@ class Committer:
             self._record_running,
             self._claim,
             self._add_events,
-            self._report_reused_keys,
-            self._report_cancelled_keys,
+            self._judge_rivals,
+            self._refuse_late_sends,
             self._release_senders,
             self._divert_cyclic,
             self._store_diverted,
@@ -210,13 +210,13 @@ class Committer:
         """Check whether these calls have ended, or run in another worker."""
         self._queue.add(self._look_up, calls)
 
-    def report_reused_keys(self, calls: Sequence[ActiveCall]) -> None:
-        """Report that these calls have got a message with their key and other arguments."""
-        self._queue.add(self._report_reused_keys, calls)
+    def judge_rivals(self, calls: Sequence[ActiveCall]) -> None:
+        """Refuse or postpone these deliveries, which have the keys of calls in the worker."""
+        self._queue.add(self._judge_rivals, calls)
 
-    def report_cancelled_keys(self, dropped: Iterable[Message]) -> None:
-        """Report those messages that were sent with a key after their calls were cancelled."""
-        self._queue.add(self._report_cancelled_keys, dropped)
+    def refuse_late_sends(self, dropped: Iterable[Outgoing]) -> None:
+        """Record as failures those messages of cancelled calls that were sent as new work."""
+        self._queue.add(self._refuse_late_sends, dropped)
 
     def lease(self, calls: Iterable[ActiveCall]) -> None:
         """Keep other workers from running these calls if their messages are redelivered."""
@@ -471,8 +471,8 @@ class Committer:
         return undelayed
 
     def _look_up(self, calls: list[ActiveCall]) -> None:
-        verdict = self._duplicates.judge(calls)
-        check_keys(self._control, verdict.run, verdict.ended)
+        verdict = self._duplicates.judge(self._without_other_arguments(calls))
+        self._refuse_late_sends([as_sent(call) for call in verdict.ended if call.message.keyed])
         self._held.end(verdict.ended)
         refuse_started(self._control, verdict.run)
         self._run_unless_crash_loop(verdict.run)
@@ -483,12 +483,35 @@ class Committer:
             copies = self._duplicates.delayed_copies(later)
             self._retry(partial(self._postpone, OutputBatch(later, []), copies))
 
-    def _report_reused_keys(self, calls: list[ActiveCall]) -> None:
-        report_other_arguments(self._control, calls)
+    def _without_other_arguments(self, calls: Sequence[ActiveCall]) -> list[ActiveCall]:
+        """Refuse and acknowledge the calls whose keys have other arguments; return the others."""
+        refusals = refuse_other_arguments(self._control, calls)
+        if not refusals.calls:
+            return list(calls)
 
-    def _report_cancelled_keys(self, dropped: list[Message]) -> None:
-        network = self._callbacks.assignment().processor.network
-        report_cancelled_keys(self._control, network, dropped)
+        self._announce(refusals)
+        self._publish_each(refusals.calls, {})
+        refused = set(map(id, refusals.calls))
+        return [call for call in calls if id(call) not in refused]
+
+    def _pairs_without_other_arguments[T](
+        self, pairs: list[tuple[ActiveCall, T]]
+    ) -> list[tuple[ActiveCall, T]]:
+        kept = set(map(id, self._without_other_arguments([call for call, _ in pairs])))
+        return [pair for pair in pairs if id(pair[0]) in kept]
+
+    def _judge_rivals(self, calls: list[ActiveCall]) -> None:
+        # One with the arguments of its key returns when the call in the worker has been refused.
+        if later := self._without_other_arguments(calls):
+            self._postpone(OutputBatch(later, []), self._duplicates.delayed_copies(later))
+
+    def _refuse_late_sends(self, dropped: list[Outgoing]) -> None:
+        self._announce(refuse_late(self._control, dropped, self._worker))
+
+    def _announce(self, refusals: Refusals) -> None:
+        self._reply(refusals.replies)
+        if refusals.letters:
+            self._outputs.publish([OutputBatch([], refusals.letters)])
 
     def _postpone(self, batch: OutputBatch, copies: Sequence[Outgoing]) -> None:
         """Replace deliveries by timers."""
@@ -497,6 +520,10 @@ class Committer:
         self._acknowledge([batch])
 
     def _store_arrivals(self, arrivals: list[tuple[ActiveCall, Arrival]]) -> None:
+        arrivals = self._pairs_without_other_arguments(arrivals)
+        if not arrivals:
+            return
+
         joins = self._control.store.traffic.joins
         arrived = joins.arrive([arrival for _, arrival in arrivals])
         continuations = joins.continuations(new for _, new in arrivals if not arrived[new.call.id])
@@ -522,8 +549,9 @@ class Committer:
         self._look_up([call for call in ready if _needs_look_up(call)])
 
     def _hold(self, holds: list[tuple[ActiveCall, HeldCall]]) -> None:
+        holds = self._pairs_without_other_arguments(holds)
         record_keyed_tags(self._control, (call for call, _ in holds))
-        check_held_keys(self._control, (call for call, _ in holds))
+        self._refuse_late_sends([as_sent(call) for call, _ in holds if call.message.keyed])
 
         if limited := [hold for hold in holds if hold[1].reason not in UNTIL_DECIDED]:
             self._reply(replies_from_record(self._held.hold(limited)))

@@ -1,86 +1,114 @@
-"""Reports messages that are dropped because of their key, although their work is not done.
+"""Records as failures the messages with keys that would be dropped, but are no exact repeats.
 
-They have other arguments than the call with the key, or that call was cancelled before they were
-sent. The input that runs replaces what a sender has recorded for its key: another sender may have
-been faster.
-
-The ID of a call with a key derives from the key, so a second send is dropped as a duplicate. The
-inputs of the two sends are compared by their digests (`fingerprint`).
+The ID of a call with a key derives from the key, so a second send is dropped as a duplicate. Most
+senders have compared the arguments and seen a cancellation, and get an error. Restricted accounts
+cannot, and neither can a webhook during an outage of the database.
 """
 
-import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
-from msgspec.structs import replace
+from msgspec import Struct
 
 from agentd.worker.call.active_call import ActiveCall
-from flowctl.model.calls.keyed_inputs import (
-    Fingerprints,
-    fingerprints_of,
-    is_uncompared,
-    reuse_event,
-    uncompared_values,
-)
-from flowctl.model.calls.messages import Message
+from flowctl.model.addresses import network_of
+from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.keyed_inputs import fingerprints_of, is_compared, is_first_send
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.refused_sends import FREED_UNNOTICED, OTHER_ARGUMENTS, refused_send
+from flowctl.model.ids import CallId
 from flowctl.services.control import Control
-
-log = logging.getLogger(__name__)
-_CANCELLED = "a send with the key of the cancelled or removed call %s is dropped; send it again"
+from flowctl.services.records.repeated_keys import other_inputs
 
 
-def check_keys(control: Control, run: Sequence[ActiveCall], dropped: Sequence[ActiveCall]) -> None:
-    """Record the inputs of the calls that run, and compare those of the dropped messages."""
-    keys = control.store.traffic.keys
-    if inputs := _fingerprints(run):
-        keys.replace_inputs(run[0].route.socket.network, inputs)
-    if inputs := _fingerprints(dropped):
-        first = keys.note_inputs(dropped[0].route.socket.network, inputs)
-        changed = {id_ for id_ in first if first[id_].differs(inputs[id_])}
-        report_other_arguments(control, [call for call in dropped if call.message.id in changed])
-        if uncompared := [id_ for id_ in first if is_uncompared(first[id_], inputs[id_])]:
-            log.warning("%s", uncompared_values(uncompared))
-    if dropped:
-        messages = (call.message for call in dropped if not call.arrived_cancelled)
-        report_cancelled_keys(control, dropped[0].route.socket.network, messages)
+class Refusals(Struct):
+    """What is left to do for refused sends, whose failures are on record."""
+
+    calls: list[ActiveCall] = []
+    letters: list[Outgoing] = []
+    """They are in the outbox."""
+    replies: list[tuple[Message, Answer]] = []
 
 
-def check_held_keys(control: Control, calls: Iterable[ActiveCall]) -> None:
-    """Do the same for calls that are about to be held."""
-    if keyed := [call for call in calls if call.message.keyed]:
-        repeats = control.store.traffic.partitions.repeats([call.message for call in keyed])
-        new = [call for call in keyed if call.message.id not in repeats]
-        check_keys(control, new, [call for call in keyed if call.message.id in repeats])
+def as_sent(call: ActiveCall) -> Outgoing:
+    """Return the message of a call as a send to its socket."""
+    return Outgoing(queue=call.route.socket.queue, message=call.message)
 
 
-def report_other_arguments(control: Control, calls: Sequence[ActiveCall]) -> None:
-    """Add an event to each of these calls, and write it to the log."""
-    now = control.clock.now()
-    events = [
-        reuse_event(call.message.id, call.route.socket.network, now, call.message.run_id)
-        for call in calls
+def refuse_other_arguments(control: Control, calls: Sequence[ActiveCall]) -> Refusals:
+    """Refuse the calls whose keys were first sent with other arguments."""
+    left = [call for call in calls if is_compared(call.message) and call.place is None]
+    if not left:
+        return Refusals()
+
+    route = left[0].route
+    refused = []
+    while left:  # several deliveries may have one ID
+        by_id = {call.message.id: call for call in reversed(left)}
+        messages = [call.message for call in by_id.values()]
+        refused += [by_id[id_] for id_ in _with_other_arguments(control, route.network, messages)]
+        left = [call for call in left if by_id[call.message.id] is not call]
+
+    refusals = _record(control, [as_sent(call) for call in refused], OTHER_ARGUMENTS, route.worker)
+    refusals.calls = refused
+    return refusals
+
+
+def _with_other_arguments(
+    control: Control, network: str, messages: Sequence[Message]
+) -> list[CallId]:
+    traffic = control.store.traffic
+    inputs = fingerprints_of(messages)
+    first = traffic.keys.recorded_inputs(network, list(inputs))
+    if unknown := {id_: given for id_, given in inputs.items() if id_ not in first}:
+        first |= traffic.keys.note_inputs(network, unknown)
+    if not (other := other_inputs(control, first, inputs)):
+        return []
+
+    # The key of a call that has expired or was purged is free.
+    if free := [call.id for call in traffic.calls.ended_calls(other) if call.is_unrun]:
+        traffic.keys.forget_inputs(network, free)
+        traffic.keys.note_inputs(network, {id_: inputs[id_] for id_ in free})
+    return [id_ for id_ in other if id_ not in free]
+
+
+def refuse_late(control: Control, dropped: Sequence[Outgoing], worker: str) -> Refusals:
+    """Refuse the messages whose senders could not see that their keys had become free."""
+    # Other calls of a cancelled run end as the user has requested. A waiting sender gets a reply.
+    sends = [
+        sent
+        for sent in dropped
+        if is_first_send(sent.message) and not (sent.message.parent or sent.message.reply_to)
     ]
-    if events:
-        control.store.events.add(events)
-    for call, event in zip(calls, events, strict=True):
-        log.warning("%s: %s", call.route.socket.name, event.note)
+    if not sends:
+        return Refusals()
+
+    messages = [sent.message for sent in sends]
+    late = control.store.traffic.keys.sent_after_cancellation(network_of(sends[0].queue), messages)
+    refused = [sent for sent in sends if sent.message in late]
+    return _record(control, refused, FREED_UNNOTICED, worker)
 
 
-def report_cancelled_keys(control: Control, network: str, dropped: Iterable[Message]) -> None:
-    """Report the messages whose senders could not see the cancellation, as in a database outage."""
-    # Other calls of a cancelled run end as the user has requested.
-    keyed = [message for message in dropped if message.keyed and not message.parent]
-    if not (first_attempts := [message for message in keyed if message.attempt == 1]):
-        return
+def _record(control: Control, sends: Sequence[Outgoing], reason: str, worker: str) -> Refusals:
+    refusals = Refusals()
+    if not sends:
+        return refusals
+
+    traffic = control.store.traffic
+    ids = [sent.message.id for sent in sends]
+    first_ids = traffic.keys.first_ids(network_of(sends[0].queue), ids)
     now = control.clock.now()
-    events = [
-        replace(reuse_event(message.id, network, now, message.run_id), note=_CANCELLED % message.id)
-        for message in control.store.traffic.keys.sent_after_cancellation(network, first_attempts)
-    ]
-    if events:
-        control.store.events.add(events)
-    for event in events:
-        log.warning("%s", event.note)
 
+    failures = {}
+    for sent in sends:
+        message = sent.message
+        record, letter, event = refused_send(sent, first_ids[message.id], reason, worker, now)
+        failures[record.id] = Finished(call=record, outgoing=(letter,), events=(event,))
+        answer = Answer(
+            id=message.id, socket=record.socket, status=record.status, failure=record.failure
+        )
+        refusals.replies.append((message, answer))
 
-def _fingerprints(calls: Iterable[ActiveCall]) -> Fingerprints:
-    return fingerprints_of(call.message for call in calls)
+    won = traffic.recorder.commit(list(failures.values())).won
+    refusals.letters = [failures[id_].outgoing[0] for id_ in sorted(won)]
+    return refusals

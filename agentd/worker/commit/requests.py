@@ -23,6 +23,7 @@ from agentd.worker.call.sent_calls import (
     Send,
     Sends,
     further_calls,
+    keys_of,
     sent_calls,
     target_of,
 )
@@ -246,6 +247,7 @@ def _commit_sends(
         call=call.running_record(now) if call else records[0],
         sent=records,
         outgoing=tuple(outgoing for _, outgoing in sent),
+        keys=keys_of(sends, network, assignment.names),
         may_repeat=any(send.task_id for send in sends),
         further_calls=further_calls(sends, sent, network),
         record=False,

@@ -129,6 +129,11 @@ def look_up_cancelled_copy(call: ActiveCall, admission: Admission) -> Decision |
     return Action.LOOK_UP if is_copy and end_cancelled(call, admission) else None
 
 
+def resend_refused(call: ActiveCall, _admission: Admission) -> Decision | None:
+    """Skip the function for the retry of a refused send: its key is checked again."""
+    return Action.SKIP if call.message.resends else None
+
+
 def pass_on_result(call: ActiveCall, admission: Admission) -> Decision | None:
     """End a message with a composition's outcome: it is no input, so no socket rule applies."""
     if call.message.plug != RESULT_PLUG:
@@ -332,6 +337,7 @@ ARRIVAL_RULES: list[Rule] = [
     refuse_cycle,
     look_up_cancelled_copy,
     end_cancelled,
+    resend_refused,
     refuse_endless_loop,
     pass_on_result,
     refuse_without_time,

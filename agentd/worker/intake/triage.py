@@ -23,11 +23,7 @@ from flowctl.base.clock import Clock
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.replies import is_reply
 from flowctl.model.addresses import QueueName, SocketName, priority_queue
-from flowctl.model.calls.keyed_inputs import (
-    has_other_arguments,
-    has_uncompared_values,
-    uncompared_values,
-)
+from flowctl.model.calls.keyed_inputs import has_other_arguments
 from flowctl.model.calls.messages import Failure, Message, Outgoing, rank_of
 from flowctl.model.calls.tickets import is_gathered_value
 from flowctl.model.calls.values import Value
@@ -64,8 +60,8 @@ class TriagedBatch(Struct):
     """Deliveries that are no message: to be refused."""
     duplicates: list[tuple[int, int]] = []
     """Deliveries of calls that this worker already holds, and replies: to be acknowledged."""
-    reused_keys: list[ActiveCall] = []
-    """Calls of which a duplicate has other arguments: to be reported."""
+    rivals: list[ActiveCall] = []
+    """Deliveries with the key of a call that this worker holds, and with other arguments."""
     unbound: list[tuple[int, int]] = []
     """Deliveries of queues that this worker no longer serves: to be returned."""
 
@@ -76,10 +72,9 @@ class TriagedBatch(Struct):
             held.deferred_tags += (delivery.tag,)
             return
         if has_other_arguments(held.message, delivery.message):
-            self.reused_keys.append(held)
-        elif has_uncompared_values(held.message, delivery.message):
-            log.warning("%s", uncompared_values([held.message.id]))
-        self.duplicates += held.merge(delivery)
+            self.rivals.append(new_call(delivery, held.route, held.received_at))
+        else:
+            self.duplicates += held.merge(delivery)
 
 
 class Triage:

@@ -178,10 +178,10 @@ def _call_socket(
     with session.control_for_send(timeout_seconds) as control:
         target = piping.target_of(control, name)
         (chosen,) = balancing.balance(control, target.sockets, 1)
-        ids = target.ids(control, options, range(len(payloads)))
+        options = target.with_scope(options)
 
         if is_async:
-            ids = calls.send(control, chosen, payloads, options, ids=ids)
+            ids = calls.send(control, chosen, payloads, options)
             _show_ids(session, [(call_id, chosen) for call_id in ids])
             _explain_ids(session, payloads)
             return
@@ -189,7 +189,7 @@ def _call_socket(
         will_wait = calls.is_recorded(control, chosen)
         times = timing.begin(control) if is_timed else None
         pending = Requester(control).send(
-            chosen, payloads, options, ids=ids, times=times, will_wait=will_wait
+            chosen, payloads, options, times=times, will_wait=will_wait
         )
 
         if streams.is_stream(chosen):

@@ -432,9 +432,6 @@ def rm(
             return
         removed_failures.refuse_other_work(control, call_filter.tags, chosen)
         question = f"Delete {plural(len(chosen), 'failed call')}?"
-        warning = removed_failures.key_warning(control, chosen)
-        # A selection by filters always needs a confirmation; named calls only after a warning.
-        session.confirm_despite(warning, question, yes=yes or not names)
         session.confirm(question, yes=yes or bool(names))
         count = removed_failures.remove(control, chosen)
         show_deleted(session.flags, "failed call", count)

@@ -149,18 +149,18 @@ def call_each(
     Raises:
         InvalidInput: a payload cannot be read; what was called before it is printed first.
     """
+    options = target.with_scope(options).for_list()
     requester = Requester(control)
     flight = _Flight(results, control, limit)
     chosen = deque[Socket]()
     flight.has_streams = any(map(streams.is_stream, target.sockets))
 
     try:
-        for position, payload in enumerate(payloads_of(open_input(data, flight.on_idle), form)):
+        for payload in payloads_of(open_input(data, flight.on_idle), form):
             # The sockets are chosen for `AHEAD` calls at once, since that reads the queue lengths.
             chosen = chosen or deque(balancing.balance(control, target.sockets, AHEAD))
-            ids = target.ids(control, options, [position])
             with within(limit or None):
-                flight.add(requester.send(chosen.popleft(), [payload], options, ids=ids))
+                flight.add(requester.send(chosen.popleft(), [payload], options))
             flight.print(AHEAD - 1)
     except InvalidInput:
         flight.print(0)

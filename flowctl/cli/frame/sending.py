@@ -26,7 +26,7 @@ LINGER = 0.2
 
 @dataclass
 class Sender:
-    """Sends the batches of one command. Keys count positions across all of them."""
+    """Sends the batches of one command."""
 
     control: Control
     address: str
@@ -59,9 +59,7 @@ class Sender:
 
     def _send_canvases(self, canvas: Node, payloads: Sequence[Payload]) -> None:
         network = self.control.settings.network
-        ids = canvases.send(
-            self.control, canvas, payloads, self.options, network=network, first=self.sent
-        )
+        ids = canvases.send(self.control, canvas, payloads, self.options, network=network)
         self._last_ids = tuple(ids[-1:])
         self.show([{"id": call_id} for call_id in ids])
 
@@ -73,12 +71,12 @@ class Sender:
         if (self.broadcast or len(target.sockets) > 1) and any(part.argument for part in payloads):
             raise InvalidInput("--arg needs one task", remedy="name the task")
 
-        ids = target.ids(control, self.options, range(self.sent, self.sent + len(payloads)))
+        options = target.with_scope(self.options)
         try:
             if self.broadcast:
-                sent = balancing.broadcast(control, target.sockets, payloads, self.options)
+                sent = balancing.broadcast(control, target.sockets, payloads, options)
             else:
-                sent = balancing.send(control, target.sockets, payloads, self.options, ids=ids)
+                sent = balancing.send(control, target.sockets, payloads, options)
         except FlowError as error:
             if len(target.sockets) == 1 and (error.accepted or isinstance(error, PublishFailed)):
                 name = target.sockets[0].name
@@ -128,6 +126,7 @@ def send_lines(sender: Sender, data: str | None, form: Form) -> None:
         InvalidInput: a line is invalid. Of a file nothing was sent; of a pipe nothing, or all lines
             before it.
     """
+    sender.options = sender.options.for_list()
     batch = _PayloadBatch(sender, sender.control.clock)
     if (stream := open_input(data, batch.on_idle)).seekable():
         # Check all lines of a file before the first is sent.

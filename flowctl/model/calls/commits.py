@@ -3,7 +3,7 @@
 `state/calls/commit.py` writes the data.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING
 
@@ -47,6 +47,8 @@ class Finished(Struct, kw_only=True):
     """The records of the calls in `outgoing` that the function sent; the commit removes repeats
     from both fields.
     """
+    keys: Mapping[CallId, tuple[str, str]] = {}
+    """The scope and the key of those that have one."""
     may_repeat: bool = False
     """Whether such repeats get new IDs instead, as Celery runs a task as often as it is sent."""
     may_have_sent: bool = False

@@ -1,40 +1,69 @@
-"""Fingerprints of messages with keys, and the report of a dropped one whose input is new.
+"""Fingerprints of sends with keys.
 
 Of the messages with one idempotency key, only the first runs. A hash of its input
-(`portable/formats/fingerprints.py`) shows whether a later message had other arguments. Arguments
+(`portable/formats/fingerprints.py`) shows whether a later message is an exact repeat. Arguments
 that are sent `together` are separate messages of one call.
 """
 
-from collections.abc import Iterable, Sequence
-from datetime import datetime
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
 
 from msgspec import Raw, json
 
-from flowctl.base.text.formatting import first_of
-from flowctl.model.calls.calls import Event
 from flowctl.model.calls.canvas import Node, Step, nodes
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
-from flowctl.model.calls.messages import Message
+from flowctl.model.calls.messages import Message, Payload
 from flowctl.model.calls.values import Value
-from flowctl.model.ids import CallId
-from flowctl.portable.formats.fingerprints import Fingerprint, fingerprint
-from flowctl.portable.formats.references import LARGE, MARK
+from flowctl.model.ids import CallId, derived_id, keyed_call_id
+from flowctl.portable.formats.fingerprints import CHECKSUM_MARK, Fingerprint, fingerprint
+from flowctl.portable.tasks.list_keys import item_key
 
 Fingerprints = dict[CallId, Fingerprint]
 
 
-def fingerprints_of(messages: Iterable[Message]) -> Fingerprints:
-    """Return those of the first attempts with keys, by call.
+class KeyUse(NamedTuple):
+    """One value that is sent with a key."""
 
-    A value that is large and not stored has none, since it could not be compared with its stored
-    form.
-    """
-    return {
-        message.id: _of_message(message)
-        for message in messages
-        if message.keyed and message.attempt == 1 and not message.together
-        if len(message.body) <= LARGE
-    }
+    scope: str
+    key: str
+    input: Fingerprint
+    position: int | None = None
+    """In its list; None for a single send."""
+    occurrence: int = 0
+    """The number of equal values before it in the list."""
+
+    @property
+    def single_id(self) -> CallId:
+        """The ID of the value if it is sent alone."""
+        return keyed_call_id(self.scope, self.key)
+
+    @property
+    def item_id(self) -> CallId:
+        """The ID of the value if it is sent in a list."""
+        return keyed_call_id(self.scope, item_key(self.key, self.input.digest, self.occurrence))
+
+
+def is_first_send(message: Message) -> bool:
+    """Return whether a message has a key, and is neither a retry nor a replay of a call."""
+    is_repair = message.attempt > 1 or message.reason or message.replays or message.plug
+    return message.keyed and not is_repair
+
+
+def is_compared(message: Message) -> bool:
+    """Return whether a message may be dropped only if its key was used with the same input."""
+    return is_first_send(message) and not (message.together or message.key_suffices)
+
+
+def fingerprint_of(value: Payload | Message) -> Fingerprint:
+    """Return the fingerprint of the input of a call."""
+    if value.argument:
+        return _of_arguments([value])
+    return fingerprint(as_json(value), is_named=value.content_type == ARGUMENTS)
+
+
+def fingerprints_of(messages: Iterable[Message]) -> Fingerprints:
+    """Return those of the messages that are compared, by call."""
+    return {message.id: fingerprint_of(message) for message in messages if is_compared(message)}
 
 
 def fingerprints_of_send(messages: Sequence[Message]) -> Fingerprints:
@@ -48,78 +77,31 @@ def fingerprints_of_send(messages: Sequence[Message]) -> Fingerprints:
 
 
 def has_other_arguments(first: Message, repeat: Message) -> bool:
-    """Return whether two messages of one call with a key have different inputs."""
-    if not repeat.keyed or first.body == repeat.body:
+    """Return whether a second message of a call may be no exact repeat of the first."""
+    if not is_compared(repeat) or first.body == repeat.body:
         return False
-    one, other = (fingerprints_of([message]).get(message.id) for message in (first, repeat))
-    return one is not None and other is not None and one.differs(other)
+    return not fingerprint_of(first).matches(fingerprint_of(repeat))
 
 
-def is_uncompared(first: Fingerprint, later: Fingerprint) -> bool:
-    """Return whether two inputs are equal except for large values, whose contents are not read."""
-    return first.stored != later.stored and not first.differs(later)
+def fingerprints_of_canvases(
+    program: Node, values: Iterable[Value], scopes: Mapping[str, str]
+) -> list[Fingerprint]:
+    """Return the fingerprint of a canvas for each input, with the arguments and tasks of its steps.
 
-
-def has_uncompared_values(first: Message, repeat: Message) -> bool:
-    """Return the same as `is_uncompared` for two messages of one call with a key."""
-    if not repeat.keyed or MARK not in repeat.body or first.body == repeat.body:
-        return False
-    one, other = (fingerprints_of([message]).get(message.id) for message in (first, repeat))
-    return one is not None and other is not None and is_uncompared(one, other)
-
-
-def uncompared_values(ids: Iterable[str]) -> str:
-    """Return the report that keys were sent again with large values that may differ."""
-    return (
-        f"the key of call {first_of(sorted(ids))} was used again with a large value of the same "
-        "size, which is dropped without a comparison; if it may differ, put a checksum into the key"
-    )
-
-
-def fingerprint_of_canvas(program: Node, value: Value) -> Fingerprint:
-    """Return the fingerprint of a canvas's input and of the arguments of its steps.
-
-    The names of sockets may change.
+    `scopes` has the scope of the keys of each step's socket, which a renaming keeps.
     """
     steps = [node for _, node in nodes(program) if isinstance(node, Step)]
     arguments = [(text or "null").encode() for step in steps for text in (step.args, step.named)]
-    return fingerprint(b"[%b]" % b",".join([as_json(value), *arguments]))
+    shape = [
+        f"{depth} {scopes[node.socket] if isinstance(node, Step) else type(node).__name__}"
+        for depth, node in nodes(program)
+    ]
+    tasks = CHECKSUM_MARK + derived_id(*shape)
+
+    inputs = (fingerprint(b"[%b]" % b",".join([as_json(value), *arguments])) for value in values)
+    return [given._replace(stored=(*given.stored, tasks)) for given in inputs]
 
 
-def other_arguments(ids: Iterable[str]) -> str:
-    """Return the report that the keys of these calls were sent again with other arguments."""
-    calls = sorted(ids)
-    if len(calls) == 1:
-        return (
-            f"the key of call {calls[0]} was used again with other arguments, which are dropped; "
-            "put what distinguishes the work into the key"
-        )
-    return (
-        f"the keys of {len(calls):,} calls were used again with other arguments, which are dropped "
-        f"({first_of(calls)}); put what distinguishes the work into the key"
-    )
-
-
-def reuse_event(call_id: str, network: str, at: datetime, run_id: str = "") -> Event:
-    """Return the event for a key that was sent again with other arguments; it quotes no input."""
-    return Event(
-        id=0,
-        at=at,
-        kind="call",
-        object=call_id,
-        action="key reused",
-        note=other_arguments([call_id]),
-        network=network,
-        run_id=run_id,
-    )
-
-
-def _of_message(message: Message) -> Fingerprint:
-    if message.argument:
-        return _of_arguments([message])
-    return fingerprint(as_json(message), is_named=message.content_type == ARGUMENTS)
-
-
-def _of_arguments(parts: Sequence[Message]) -> Fingerprint:
+def _of_arguments(parts: Sequence[Payload | Message]) -> Fingerprint:
     named = {part.argument: Raw(as_json(part)) for part in parts}
     return fingerprint(json.encode(named), is_named=True)

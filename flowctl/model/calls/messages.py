@@ -13,6 +13,7 @@ from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.portable.formats.masked_originals import ORIGINAL
 from flowctl.portable.tasks.durations import to_lifetime
+from flowctl.portable.tasks.list_keys import ListItems
 from flowctl.portable.tasks.sending import PRIORITIES as PRIORITIES
 from flowctl.portable.tasks.sending import describe_invalid_key, to_priority
 from flowctl.portable.tasks.tags import add_tags
@@ -35,6 +36,8 @@ INCOMPLETE = "incomplete"
 """The type of the failure of a gather or join that cannot run, because a value is missing."""
 DEADLINE = "deadline"
 """The type of the failure of a part of a composition that has not ended in time."""
+KEY_CONFLICT = "key"
+"""The type of the failure of a send that its key keeps from running (`refused_sends.py`)."""
 HIGH, NORMAL, LOW = PRIORITIES
 _RANKS = {HIGH: 0, LOW: 2}
 
@@ -76,7 +79,7 @@ class Failure(Struct, frozen=True, kw_only=True):
     type: str
     """The name of the exception, or one of `timeout`, `killed`, `memory`, `malformed`, `cancelled`,
     `result`, `output`, `send`, `schema`, `expired`, `purged`, `removed`, `diverged`,
-    `deadline`."""
+    `deadline`, `key`."""
     message: str
     traceback: str = ""
     socket: str = ""
@@ -210,6 +213,13 @@ class SendOptions(RunAttributes, frozen=True, kw_only=True):
     tags: tuple[str, ...] = ()
     restart_failed: bool = False
     """The key starts a new call if its work has failed or was cancelled."""
+    key_suffices: bool = False
+    tolerates_outage: bool = False
+    """The key names a delivery that nobody may repeat, so it is sent also without the database."""
+    key_scope: str = ""
+    """Replaces the scope of the socket's keys, where the key belongs to several sockets."""
+    items: ListItems | None = None
+    """For the values of a list: counts them, so that each gets a key by its content."""
 
     def __post_init__(self) -> None:
         if self.restart_failed and not self.key:
@@ -222,6 +232,10 @@ class SendOptions(RunAttributes, frozen=True, kw_only=True):
     def with_due(self, due: Due) -> SendOptions:
         """Return these options with a due time."""
         return structs.replace(self, due=due.text, due_zone=due.zone)
+
+    def for_list(self) -> SendOptions:
+        """Return these options for one list of values, which may be sent in several parts."""
+        return structs.replace(self, items=ListItems()) if self.key else self
 
     def with_tags(self, tags: object) -> SendOptions:
         """Return these options with further tags, given as a mapping or texts `NAME=VALUE`.
@@ -294,6 +308,10 @@ class Message(Value, frozen=True, kw_only=True):
     """An earlier copy may lack `again`, so that another worker runs it without any check."""
     keyed: bool = False
     """The sender gave an idempotency key: the function runs once for all messages with it."""
+    key_suffices: bool = False
+    """The key alone identifies the work, like the ID of a webhook's delivery; inputs may differ."""
+    resends: str = ""
+    """In the dead letter of a refused send: the ID of the first call of its key."""
     traceparent: str = ""
     """The trace that the run belongs to: the W3C header of this name."""
     sent_at: datetime | None = None

@@ -47,6 +47,8 @@ class DeadLetterSockets(Struct, frozen=True, kw_only=True):
     """The sockets that have dead letters."""
     possible: frozenset[str] = frozenset()
     """These, and the sockets whose dead letters the broker may have failed to count."""
+    with_messages: frozenset[str] = frozenset()
+    """Apart from these: the sockets in whose queues the repeat of an older key may wait."""
 
 
 NO_LETTERS = DeadLetterSockets()

@@ -1,25 +1,43 @@
-"""Fingerprints of inputs, which show that a key is used again with other arguments.
+"""Fingerprints of inputs, which show whether a send with a used key is an exact repeat.
 
 Equal arguments in another spelling match: the order of members, `1` and `1.0`, one argument with or
-without its name, and a large value that was stored twice. Of a large value only its type and size
-count, but a fingerprint has its ID, so that a sender can compare the content.
+without its name, and a large value that was stored twice. A large value counts by the checksum in
+its reference (`with_checksums`), or else by its ID.
 
     >>> first = fingerprint(b'{"order": {"id": 1, "tip": 2}}', is_named=True)
-    >>> first.differs(fingerprint(b'{"tip":2.0,"id":1}')), first.differs(fingerprint(b'{"id":1}'))
-    (False, True)
+    >>> first.matches(fingerprint(b'{"tip":2.0,"id":1}')), first.matches(fingerprint(b'{"id":1}'))
+    (True, False)
+
+Fingerprints are stored, and the IDs of calls follow from them, so the hashes must never change.
 """
 
 from __future__ import annotations
 
 import hashlib
 import json
+import os
+import re
+from collections.abc import Callable, Iterable, Iterator
+from decimal import Decimal
+from functools import lru_cache
+from itertools import chain
 from typing import Any, NamedTuple
 
-from flowctl.portable.formats.references import KEY, is_reference
+from flowctl.portable.formats.references import KEY, MARK, is_reference
 from flowctl.portable.formats.unset_marks import UNSET
 
+CHECKSUM_MARK = "="
+"""Begins a checksum, which distinguishes it from the ID of a stored value."""
+_CHECKSUM = "checksum"
 _OF_INLINE = ("type", "data")
 _OF_STORED = ("type", "size", "shape", "dtype", "items")
+_NEW_REFERENCE = rb'"\$flowctl":"([0-9a-f]{32})"(?=,"type")'
+_MOST_PARSED = 64 << 20
+"""Bytes of a stored value up to which the spelling of JSON does not count."""
+_PIECE = 1 << 20
+
+ReadValue = Callable[[str], Iterable[bytes] | None]
+"""Returns the content of a stored value by its ID; None if that is not available."""
 
 
 class Fingerprint(NamedTuple):
@@ -29,11 +47,30 @@ class Fingerprint(NamedTuple):
     bare: str
     """That of the only argument without its name; the same as `whole` for other inputs."""
     stored: tuple[str, ...] = ()
-    """The IDs of its large values, in an order that does not depend on the spelling."""
+    """The checksums or IDs of its large values, in an order that is independent of the spelling."""
 
     def differs(self, other: Fingerprint) -> bool:
-        """Return whether the inputs are certain to differ."""
+        """Return whether the inputs differ apart from the contents of their large values."""
         return self.whole not in (other.whole, other.bare) and self.bare != other.whole
+
+    def matches(self, other: Fingerprint) -> bool:
+        """Return whether the inputs are certain to be equal."""
+        # A stored fingerprint of a composition may lack the last part, which is that of its tasks.
+        pairs = zip(self.stored, other.stored, strict=False)
+        return not self.differs(other) and all(own == given for own, given in pairs)
+
+    def resolved(self, read: ReadValue) -> Fingerprint:
+        """Return it with checksums instead of the IDs of those large values that can be read."""
+        stored = (
+            part if part.startswith(CHECKSUM_MARK) else _checksum(part, read) or part
+            for part in self.stored
+        )
+        return self._replace(stored=tuple(stored))
+
+    @property
+    def digest(self) -> str:
+        """One hash for all of the input."""
+        return _hash(" ".join((self.bare, *self.stored)).encode()) if self.stored else self.bare
 
     @property
     def text(self) -> str:
@@ -47,27 +84,84 @@ class Fingerprint(NamedTuple):
         return Fingerprint(whole, bare, tuple(stored))
 
 
+@lru_cache(maxsize=1)  # a send needs it for the ID of its call, and for the comparison
 def fingerprint(body: bytes, *, is_named: bool = False) -> Fingerprint:
     """Return the fingerprint of JSON, or of other bytes.
 
     JSON `is_named` if it is an object of arguments.
     """
+    return _fingerprint(body, is_named=is_named)
+
+
+def with_checksums(body: bytes, folder: str) -> bytes:
+    """Return JSON with a checksum in each reference to a value that was written into a folder."""
+    if MARK not in body or not folder:
+        return body
+    from flowctl.portable.formats.value_files import WRITTEN  # its imports take time
+
+    def read(value_id: str) -> Iterator[bytes] | None:
+        path = os.path.join(folder, value_id + WRITTEN)
+        return _pieces(path) if os.path.exists(path) else None
+
+    def extend(reference: re.Match[bytes]) -> bytes:
+        checksum = _checksum(reference[1].decode(), read)
+        return reference[0] + f',"{_CHECKSUM}":"{checksum}"'.encode() if checksum else reference[0]
+
+    return re.sub(_NEW_REFERENCE, extend, body)
+
+
+def _pieces(path: str) -> Iterator[bytes]:
+    with open(path, "rb") as file:
+        while piece := file.read(_PIECE):
+            yield piece
+
+
+def _checksum(value_id: str, read: ReadValue) -> str:
+    """Return the checksum of a stored value with those that it refers to; empty if it is gone."""
+    if (content := read(value_id)) is None:
+        return ""
+
+    pieces = iter(content)
+    start = bytearray(next(pieces, b""))
+    if start.startswith((b"[", b"{")):
+        while len(start) <= _MOST_PARSED and (piece := next(pieces, b"")):
+            start += piece
+        if len(start) <= _MOST_PARSED:
+            return CHECKSUM_MARK + _fingerprint(bytes(start), is_named=False).resolved(read).digest
+
+    total = hashlib.sha256()
+    for part in chain([start], pieces):
+        total.update(part)
+    return CHECKSUM_MARK + total.hexdigest()[:32]
+
+
+def _fingerprint(body: bytes, *, is_named: bool) -> Fingerprint:
     stored: list[str] = []
     try:
-        value = _normal(json.loads(body), stored)
+        value = _normal(json.loads(body, parse_float=_number), stored)
         whole = bare = _hash_of_value(value)
         if is_named and isinstance(value, dict) and len(value) <= 1:
             bare = _hash_of_value(next(iter(value.values()), None))
-    except (ValueError, RecursionError):
+    except (ValueError, ArithmeticError, RecursionError):
         whole = bare = _hash(body)
     return Fingerprint(whole, bare, tuple(stored))
 
 
+def _number(text: str) -> object:
+    """Return a number of JSON as a float, or as its digits if a float would lose some."""
+    number = float(text)
+    if repr(number) == text or Decimal(repr(number)) == Decimal(text):
+        return number
+    sign, digits, _ = Decimal(text).as_tuple()
+    return sign, "".join(map(str, digits)).rstrip("0"), Decimal(text).adjusted()
+
+
 def _normal(value: Any, stored: list[str]) -> Any:
-    """Return a JSON value in one spelling; add the IDs of its large values to `stored`."""
+    """Return a JSON value in one spelling; add what identifies its large values to `stored`."""
     if is_reference(value):
         if value[KEY]:
-            stored.append(value[KEY])
+            checksum = str(value.get(_CHECKSUM))
+            stored.append(checksum if re.fullmatch(r"=[0-9a-f]{32}", checksum) else value[KEY])
         return KEY, [value.get(name) for name in (_OF_STORED if value[KEY] else _OF_INLINE)]
     if isinstance(value, dict):
         return {name: _normal(value[name], stored) for name in sorted(value) if name != UNSET}

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from typing import Any, NamedTuple, NoReturn, TypeVar
 
 from flowctl import portable
+from flowctl.portable.tasks.list_keys import ListItems
 
 T = TypeVar("T")
 PRIORITIES = ("high", "normal", "low")
@@ -74,14 +75,16 @@ class Request(NamedTuple):
     """In a task: whether it starts a new run."""
     restart_failed: bool = False
     """Whether the key starts a new call if its work has failed or was cancelled."""
+    items: ListItems | None = None
+    """For a value of `send_many`: counts the values, so that each gets a key by its content."""
 
 
-def with_positions(requests: Sequence[Request]) -> list[Request]:
-    """Return the requests of `send_many`, each but the first with its position in its key."""
-    return [
-        request._replace(key=f"{request.key}#{index}") if request.key and index else request
-        for index, request in enumerate(requests)
-    ]
+def as_list(requests: Sequence[Request]) -> Sequence[Request]:
+    """Return the requests of `send_many` as the values of one list."""
+    if not requests[0].key:
+        return requests
+    items = ListItems()
+    return [request._replace(items=items) for request in requests]
 
 
 class Dispatcher(ABC):
@@ -95,8 +98,8 @@ class Dispatcher(ABC):
         """Send a call, and return an object like `Handle`."""
 
     def send_many(self, requests: Sequence[Request]) -> list[Any]:
-        """Send calls of one task with the same options; each has its position in the key."""
-        return [self.send(request) for request in with_positions(requests)]
+        """Send calls of one task with the same options; a key names each by its content."""
+        return [self.send(request) for request in as_list(requests)]
 
     def send_composition(self, composition: Any, key: str, restart_failed: bool = False) -> Any:
         """Send a `Composition`, and return an object like `Handle`."""

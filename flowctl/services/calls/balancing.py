@@ -1,6 +1,6 @@
 """A function as a target: every socket that runs it, the least busy of them, or all of them."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from msgspec import Struct, structs
 
@@ -12,7 +12,6 @@ from flowctl.services.control import Control
 lazy from flowctl.services.calls import calls
 lazy from flowctl.services.networks import sockets
 lazy from flowctl.services.queues import backlog, queues
-lazy from flowctl.services.records import keys
 
 
 class SendTarget(Struct, frozen=True, kw_only=True):
@@ -22,9 +21,9 @@ class SendTarget(Struct, frozen=True, kw_only=True):
     scope: str
     """The scope of a key, independent of the socket that a message is sent to."""
 
-    def ids(self, control: Control, options: SendOptions, positions: Iterable[int]) -> list[CallId]:
-        """Return the ids of the calls at these positions of a send."""
-        return keys.ids_of_send(control, self.sockets[0], options, positions, self.scope)
+    def with_scope(self, options: SendOptions) -> SendOptions:
+        """Return options whose key names the same call at each of the sockets."""
+        return structs.replace(options, key_scope=self.scope) if options.key else options
 
 
 def target_of(control: Control, function: str) -> SendTarget:
@@ -81,28 +80,28 @@ def send(
     targets: Sequence[Socket],
     payloads: Sequence[Payload],
     options: SendOptions = DEFAULT_OPTIONS,
-    *,
-    ids: Sequence[CallId] = (),
 ) -> list[tuple[CallId, Socket]]:
     """Send each payload to the least busy of the sockets; return the calls in the order given.
-
-    `ids` is as for `calls.messages`.
 
     Raises:
         PublishFailed: a queue refused some.
     """
     chosen = balance(control, targets, len(payloads))
-    ids = list(ids or call_ids("", "", range(len(payloads))))
+    ids = call_ids("", "", range(len(payloads)))
 
     accepted: list[CallId] = []
     for target in targets:
         positions = [index for index, socket in enumerate(chosen) if socket is target]
         share = [payloads[index] for index in positions]
-        share_ids = [ids[index] for index in positions]
+        share_ids = [] if options.key else [ids[index] for index in positions]
 
         try:
             sent = calls.send(control, target, share, options, ids=share_ids)
         except FlowError as error:
+            # The IDs of calls with keys are known only from the send.
+            known = [*error.accepted, *error.unconfirmed] if options.key else []
+            for index, call_id in zip(positions, known, strict=False):
+                ids[index] = CallId(call_id)
             error.note_send(ids, accepted)
             raise
 
@@ -119,14 +118,13 @@ def broadcast(
     payloads: Sequence[Payload],
     options: SendOptions = DEFAULT_OPTIONS,
 ) -> list[tuple[CallId, Socket]]:
-    """Send each payload to every socket, all in one run.
+    """Send each payload to every socket, all in one run; the options have no key.
 
     Raises:
         PublishFailed: a queue refused some.
     """
     options = structs.replace(options, run_id=options.run_id or new_id())
-    positions = range(len(payloads))
-    ids = [keys.ids_of_send(control, target, options, positions) for target in targets]
+    ids = [call_ids("", "", range(len(payloads))) for _ in targets]
     sent: list[tuple[CallId, Socket]] = []
     for target, target_ids in zip(targets, ids, strict=True):
         try:

@@ -13,12 +13,11 @@ Two statuses end a call without an outcome: `SUPERSEDED` if a debounce ran a lat
 import json
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from datetime import timedelta
 
 from msgspec import Struct, structs
 
-from flowctl.base.clock import within
 from flowctl.base.text.formatting import plural
 from flowctl.errors import (
     CallFailed,
@@ -27,7 +26,6 @@ from flowctl.errors import (
     NotFound,
     Refused,
     StateDenied,
-    StateUnavailable,
 )
 from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
@@ -93,6 +91,7 @@ class KeyCheck(Struct, frozen=True):
     to_send: Sequence[Message]
     cancelled: Sequence[CallId] = ()
     """The calls that a user has cancelled."""
+    claimed: repeated_keys.KeyClaim | None = None
 
 
 def json_payload(text: str | bytes, *, argument: str = "") -> Payload:
@@ -148,11 +147,12 @@ def send(
     Raises:
         PublishFailed: the queue refused some.
         Refused: the key belongs to a cancelled call, so nothing would run.
+        KeyConflict: the key belongs to a call with other arguments.
     """
     with sending(control, len(payloads)):
         prepared = messages(control, socket, payloads, options, ids=ids)
         prepared, stored = restart_failed(control, socket, prepared, options)
-        send_messages(control, socket, prepared, options.delay, stored)
+        send_messages(control, socket, prepared, options, stored)
     return [message.id for message in prepared]
 
 
@@ -181,37 +181,33 @@ def send_messages(
     control: Control,
     socket: Socket,
     prepared: Sequence[Message],
-    delay: float,
+    options: SendOptions = DEFAULT_OPTIONS,
     stored: Sequence[Outgoing] = (),
 ) -> None:
     """Send the result of `messages` or of `restart_failed`; raises as `send` does."""
-    check = reuse_key(control, socket, prepared, delay=delay)
-    # The arguments of one call (`together`) are useless if one of them is cancelled.
-    if check.cancelled and (len(check.cancelled) == len(prepared) or prepared[0].together):
-        raise cancelled_key(check.cancelled[0])
-    to_send = publish_restarts(control, socket, check.to_send, stored)
-    try:
-        publish(control, socket, to_send, delay=delay)
-    except FlowError as error:
-        published = {message.id for message in to_send}
-        ids = [message.id for message in prepared]
-        error.note_send(ids, [id_ for id_ in ids if id_ not in published])
-        raise
-    compare_keyed(control, socket, prepared, check.to_send, delay)
+    check = reuse_key(control, socket, prepared, options)
+    with releasing_keys(control, check):
+        # The arguments of one call (`together`) are useless if one of them is cancelled.
+        if check.cancelled and (len(check.cancelled) == len(prepared) or prepared[0].together):
+            raise cancelled_key(check.cancelled[0])
+
+        cancelled = set(check.cancelled)
+        to_send = [message for message in check.to_send if message.id not in cancelled]
+        unstored = publish_restarts(control, socket, to_send, stored)
+        try:
+            publish(control, socket, unstored, delay=options.delay)
+        except FlowError as error:
+            published = {message.id for message in unstored}
+            ids = [message.id for message in prepared]
+            error.note_send(ids, [id_ for id_ in ids if id_ not in published])
+            raise
 
 
-def compare_keyed(
-    control: Control,
-    socket: Socket,
-    sent: Sequence[Message],
-    published: Sequence[Message],
-    delay: float,
-) -> None:
-    """Warn if the keys of accepted messages have been used with other arguments."""
-    if sent and sent[0].keyed:
-        inputs = fingerprints_of_send(sent)
-        withheld = inputs.keys() - {message.id for message in published}
-        repeated_keys.check(control, socket.network, inputs, delay=delay, withheld=withheld)
+def releasing_keys(control: Control, check: KeyCheck) -> AbstractContextManager[None]:
+    """Surround the publishing of checked messages; keys that were not sent are free again."""
+    if check.claimed is None:
+        return nullcontext()
+    return repeated_keys.released_on_error(control, check.claimed)
 
 
 def cancelled_key(call_id: CallId) -> Refused:
@@ -223,7 +219,7 @@ def cancelled_key(call_id: CallId) -> Refused:
 
 
 def reuse_key(
-    control: Control, socket: Socket, prepared: Sequence[Message], *, delay: float = 0.0
+    control: Control, socket: Socket, prepared: Sequence[Message], options: SendOptions
 ) -> KeyCheck:
     """Prepare to send messages with a key.
 
@@ -233,6 +229,9 @@ def reuse_key(
     a delayed call would overtake that call. A delayed repeat of a call that has run could arrive
     after the record of that call has expired. And in a queue with a `max_length`, the repeats of
     calls that have left the queue would take the room of the calls that are still to be sent.
+
+    Raises:
+        KeyConflict: a key belongs to a call with other arguments.
     """
     ids = [message.id for message in prepared if message.keyed]
     if not ids:
@@ -241,8 +240,7 @@ def reuse_key(
     control.may_send(socket.network, socket.name)
     traffic = control.store.traffic
 
-    # Messages are accepted while the database is unavailable; workers check the key in any case.
-    with suppress(StateUnavailable), within(keys.TIMEOUT):
+    with keys.checking(control, options), suppress(StateDenied):
         ended = traffic.calls.ended_calls(ids)
         recipient = Recipient(socket.network, socket.name)
         cancelled_messages = traffic.cancels.find_cancelled(
@@ -251,14 +249,21 @@ def reuse_key(
 
         unrun_ids = {call.id for call in ended if call.is_unrun and not _timed_out_in_join(call)}
         if to_reopen := sorted(unrun_ids - cancelled_messages):
-            traffic.retries.restore(to_reopen, sent_at=prepared[0].sent_at)
             with suppress(StateDenied):  # the worker replaces them in any case
                 traffic.keys.forget_inputs(socket.network, to_reopen)
 
+        inputs = fingerprints_of_send(prepared)
+        claimed = repeated_keys.claim(control, socket.network, inputs, options.delay)
+        if to_reopen:
+            traffic.retries.restore(to_reopen, sent_at=prepared[0].sent_at)
+
         run_statuses = {call.id: call.status for call in ended if call.id not in unrun_ids}
         delayed_ids = stored_calls.find_delayed(control, socket.queue, ids)
-        withheld_ids = delayed_ids.union(run_statuses if delay else ())
-        if socket.spec.queue.max_length:
+        withheld_ids = delayed_ids.union(run_statuses if options.delay else ())
+        is_exact = claimed.is_compared or options.items is not None  # else a worker compares them
+        if withheld_ids and not is_exact:
+            raise repeated_keys.uncompared(min(withheld_ids))
+        if socket.spec.queue.max_length and is_exact:
             # A reopened call is `QUEUED` even if the queue has refused its message.
             withheld_ids |= traffic.calls.dequeued_ids(ids) - set(to_reopen)
 
@@ -279,6 +284,7 @@ def reuse_key(
         return KeyCheck(
             [message for message in prepared if message.id not in withheld_ids],
             [id_ for id_ in ids if id_ in cancelled_ids],
+            claimed,
         )
 
     return KeyCheck(prepared)
@@ -300,11 +306,11 @@ def messages(
 ) -> list[Message]:
     """Return the messages for payloads; their outcomes are sent to `reply_to`.
 
-    `ids` are the ids of the calls (`call_ids`), where the key belongs to more than this socket.
+    `ids` replace the IDs that the calls would get.
     """
     if socket.spec.named_by:
         check_events(socket, payloads)
-    payloads = sendable(control, socket.network, payloads, socket.name)
+    payloads = sendable(control, socket.network, payloads, socket.name, has_key=bool(options.key))
     if socket.task and socket.task.result and not options.is_checked:
         check_arguments(control, socket, payloads)
     if (socket.spec.tags or socket.spec.join.field) and any(MARK in p.body for p in payloads):
@@ -313,7 +319,7 @@ def messages(
         _check_join_field(socket, payloads)
     elif payloads and payloads[0].argument and not options.run_id:
         refuse_incomplete(control, socket, [payload.argument for payload in payloads])
-    ids = ids or keys.ids_of_send(control, socket, options, range(len(payloads)))
+    ids = ids or keys.ids_of_send(control, socket, options, payloads)
     together = ",".join(part.argument for part in payloads) if _are_arguments(payloads) else ""
     if together and not options.run_id:
         options = structs.replace(options, run_id=ids[0])
@@ -367,9 +373,16 @@ def _check_join_field(socket: Socket, payloads: Sequence[Payload]) -> None:
 
 
 def sendable(
-    control: Control, network: str, payloads: Sequence[Payload], socket: str = ""
+    control: Control,
+    network: str,
+    payloads: Sequence[Payload],
+    socket: str = "",
+    *,
+    has_key: bool = False,
 ) -> Sequence[Payload]:
     """Return payloads that messages can carry; large values are stored.
+
+    For a send that `has_key`, the references to these have checksums.
 
     Raises:
         InvalidInput: one refers to a stored value that the sender may not read.
@@ -377,7 +390,7 @@ def sendable(
     payloads = with_checked_references(control, payloads)
     for payload in payloads:
         if len(payload.body) > LARGE or type(payload) is ObjectPayload:
-            return store_payloads(control, network, payloads, socket)
+            return store_payloads(control, network, payloads, socket, has_key=has_key)
     return payloads
 
 

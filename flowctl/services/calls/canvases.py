@@ -5,6 +5,7 @@ the sender fails: the scheduler publishes the remaining messages from the outbox
 """
 
 from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
 from datetime import datetime
 from typing import TYPE_CHECKING
 
@@ -35,7 +36,7 @@ from flowctl.model.calls.canvas import (
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.hidden_inputs import shown_input
 from flowctl.model.calls.inputs import keep
-from flowctl.model.calls.keyed_inputs import Fingerprints, fingerprint_of_canvas
+from flowctl.model.calls.keyed_inputs import Fingerprints, fingerprints_of_canvases
 from flowctl.model.calls.messages import (
     DEFAULT_OPTIONS,
     Message,
@@ -50,6 +51,7 @@ from flowctl.model.ids import CallId, RunId, call_ids
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
+from flowctl.portable.formats.fingerprints import Fingerprint
 from flowctl.recipe.load.canvases import rename_sockets
 from flowctl.services.calls.calls import cancelled_key, sendable, with_current_span
 from flowctl.services.control import Control
@@ -80,6 +82,8 @@ class PreparedCanvases(Struct, frozen=True):
     tags: Sequence[TagRow] = ()
     inputs: Fingerprints = {}
     """Empty without a key."""
+    is_list: bool = False
+    """Whether the IDs follow from the key and the inputs."""
     restart: RestartPlan | None = None
 
     def ids(self) -> list[CallId]:
@@ -94,12 +98,11 @@ def send(
     options: SendOptions = DEFAULT_OPTIONS,
     *,
     network: str = "",
-    first: int = 0,
 ) -> list[CallId]:
     """Send each payload through a canvas; return the calls that represent each canvas as a whole.
 
     They are durable when this returns. Of the options, the key, the tags and the `RunAttributes`
-    apply. `first` is the position of the first payload among all with that key.
+    apply.
 
     Raises:
         InvalidInput: the tree is too deep or too large, or otherwise invalid.
@@ -107,7 +110,7 @@ def send(
         Refused: the key belongs to a cancelled canvas, or to other work.
     """
     with sending(control, len(payloads)), needing_database(control, "a composition"):
-        prepared = prepare(control, program, payloads, options, network=network, first=first)
+        prepared = prepare(control, program, payloads, options, network=network)
         start(control, prepared)
     return prepared.ids()
 
@@ -126,7 +129,6 @@ def prepare(
     options: SendOptions = DEFAULT_OPTIONS,
     *,
     network: str = "",
-    first: int = 0,
     expects_reply: bool = False,
     composed: Composed | None = None,
 ) -> PreparedCanvases:
@@ -143,11 +145,12 @@ def prepare(
         raise InvalidInput("a composition cannot expire", remedy=remedy)
 
     program, home_network, step_sockets = resolve_canvas(control, whole(program), network)
-    payloads = sendable(control, home_network, payloads)
+    payloads = sendable(control, home_network, payloads, has_key=bool(options.key))
     now = control.clock.now()
     reply_to = control.broker.reply_address(home_network) if expects_reply else ""
 
-    ids = _ids(control, home_network, options, range(first, first + len(payloads)))
+    inputs = _inputs(program, payloads, home_network, step_sockets) if options.key else []
+    ids = _ids(control, home_network, options, inputs) or call_ids("", "", range(len(payloads)))
     ids, restart = _plan_restart(control, ids, options, home_network, step_sockets)
 
     name = COMPOSITION if isinstance(program, Guard | Deadline) else name_of(program)
@@ -172,15 +175,14 @@ def prepare(
         _launch(canvas, payload, now, hide_input=hide_input)
         for canvas, payload in zip(canvases, payloads, strict=True)
     ]
-    keyed = zip(ids, payloads, strict=True) if options.key else ()
-    inputs = {id_: fingerprint_of_canvas(program, payload) for id_, payload in keyed}
 
     return PreparedCanvases(
         tuple(launches),
         tuple(step_sockets),
         expects_reply=bool(reply_to),
         tags=_given_tags(ids, options, home_network, name),
-        inputs=inputs,
+        inputs=dict(zip(ids, inputs, strict=False)),
+        is_list=options.items is not None,
         restart=restart,
     )
 
@@ -195,12 +197,25 @@ def _given_tags(
     return [row for root in roots for row in given_rows(root, network, name)]
 
 
-def _ids(control: Control, network: str, options: SendOptions, positions: range) -> list[CallId]:
-    """Return the IDs of new canvases; a key determines them."""
-    key = options.key
-    scope = control.store.renaming.history().network_scope(network) if key else network
-    ids = call_ids(f"{scope}.canvas", key, positions)
-    return keys.latest_ids(control, network, key, ids)
+def _inputs(
+    program: Node, payloads: Sequence[Payload], network: str, step_sockets: Sequence[Socket]
+) -> list[Fingerprint]:
+    scopes: dict[str, str] = {
+        socket.name if socket.network == network else socket.address: socket.scope_of_keys
+        for socket in step_sockets
+    }
+    return fingerprints_of_canvases(program, payloads, scopes)
+
+
+def _ids(
+    control: Control, network: str, options: SendOptions, inputs: Sequence[Fingerprint]
+) -> list[CallId]:
+    """Return the IDs that a key gives to canvases with these inputs."""
+    if not inputs:
+        return []
+    scope = control.store.renaming.history().network_scope(network)
+    ids = keys.first_ids(control, network, f"{scope}.canvas", options, inputs)
+    return keys.latest_ids(control, network, options, ids)
 
 
 def _plan_restart(
@@ -246,26 +261,38 @@ def start(control: Control, prepared: PreparedCanvases) -> Committed:
         for warning in restart_warnings:  # they say why the key does not start again
             send_warnings.warn(warning)
         raise cancelled_key(ended[0].id)
-    has_same_steps = bool(prepared.inputs) and canvas_keys.check(
-        control, prepared.ids()[0], prepared.sockets
-    )
-    if prepared.tags:  # the commit waits for the disk
-        control.store.tags.add_ahead(prepared.tags, control.clock.now())
-    try:
-        with committing(prepared.ids()):
-            committed = _commit(control, prepared)
-    except StateUnavailable as error:
-        error.note_send(prepared.ids())
-        raise
+
+    with _claiming(control, prepared):
+        if prepared.tags:  # the commit waits for the disk
+            control.store.tags.add_ahead(prepared.tags, control.clock.now())
+        try:
+            with committing(prepared.ids()):
+                committed = _commit(control, prepared)
+        except StateUnavailable as error:
+            error.note_send(prepared.ids())
+            raise
+
     first_steps = [step for steps in committed.next_steps.values() for step in steps]
     publishing.publish_stored(control, first_steps, prepared.sockets)
 
     for warning in restart_warnings:
         send_warnings.warn(warning)
-
-    if has_same_steps:
-        repeated_keys.check(control, prepared.launches[0].call.network, prepared.inputs)
     return committed
+
+
+def _claiming(control: Control, prepared: PreparedCanvases) -> AbstractContextManager[None]:
+    """Refuse a key of other work, and return what surrounds the commit of the canvases."""
+    if not prepared.inputs:
+        return nullcontext()
+
+    first_id = prepared.ids()[0]
+    canvas_keys.refuse_other_work(control, first_id, prepared.sockets)
+    claimed = repeated_keys.claim(control, prepared.launches[0].call.network, prepared.inputs)
+    # No worker gets the repeat of a canvas.
+    is_exact = claimed.is_compared or prepared.is_list
+    if not is_exact and control.store.traffic.calls.find([first_id]):
+        raise repeated_keys.uncompared(first_id)
+    return repeated_keys.released_on_error(control, claimed)
 
 
 def _launch(canvas: Canvas, value: Value, now: datetime, *, hide_input: bool) -> Finished:

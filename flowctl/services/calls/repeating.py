@@ -155,7 +155,9 @@ def new_message(
 
     With `once`, the message has a key. A handler stays a handler, to pass on its failure.
     """
-    options = SendOptions(run_id=run_id, replays=old.id, key=old.id if once else "").with_due(due)
+    options = SendOptions(
+        run_id=run_id, replays=old.id, key=old.id if once else "", key_suffices=once
+    ).with_due(due)
     call_id = repeat_id(old.id) if once else CallId(new_id())
     message = Message.first(call_id, value, options, sent_at=control.clock.now())
     if not old.is_handler:
@@ -181,8 +183,7 @@ def checked(control: Control, socket: Socket, messages: Sequence[Message]) -> li
 
 def send_replays(control: Control, socket: Socket, messages: Sequence[Message]) -> None:
     """Settle calls with the new runs that replay them, and send these."""
-    outgoing = checked(control, socket, messages)
-    control.store.traffic.successors.send_replays(outgoing)
+    outgoing = control.store.traffic.successors.send_replays(checked(control, socket, messages))
     publishing.publish_stored(control, outgoing, [socket])
 
 

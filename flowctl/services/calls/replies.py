@@ -371,7 +371,8 @@ class Requester(ProcessBound):
             [message.id for message in messages], expects_reply=True, socket=socket
         )
 
-        to_send = calls.reuse_key(self._control, socket, messages, delay=options.delay).to_send
+        check = calls.reuse_key(self._control, socket, messages, options)
+        to_send = check.to_send
         pending.expects_reply = len(to_send) == len(messages)  # else the record has the outcome
         pending.times = times
         self._remember([pending])
@@ -381,18 +382,18 @@ class Requester(ProcessBound):
             times.sent = self._control.clock.monotonic()
 
         meanwhile = pending.pause if will_wait else None
-        publishing.publish(
-            self._control,
-            socket,
-            calls.publish_restarts(self._control, socket, to_send, stored),
-            delay=options.delay,
-            meanwhile=meanwhile,
-            may_be_offered=will_wait and not socket.spec.stream,  # its first reply is no outcome
-        )
+        with calls.releasing_keys(self._control, check):
+            publishing.publish(
+                self._control,
+                socket,
+                calls.publish_restarts(self._control, socket, to_send, stored),
+                delay=options.delay,
+                meanwhile=meanwhile,
+                may_be_offered=will_wait
+                and not socket.spec.stream,  # its first reply is no outcome
+            )
         if times is not None:
             times.confirmed = self._control.clock.monotonic()
-
-        calls.compare_keyed(self._control, socket, messages, to_send, options.delay)
         return pending
 
     def send_each(

@@ -288,6 +288,7 @@ def _return_edited(
         reason="",
         origin="",
         again=True,
+        key_suffices=True,  # its key keeps the input that was sent
     )
 
     control.store.traffic.retries.reopen_for_retry([call])

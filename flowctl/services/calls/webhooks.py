@@ -154,8 +154,13 @@ def read(socket: Socket, headers: Headers, body: bytes) -> Delivery | Verificati
             "a delivery cannot refer to stored values", remedy="send the value itself"
         )
 
+    # Providers change parts of a delivery when they repeat it, such as Stripe's `pending_webhooks`.
+    has_providers_id = bool(key) and scheme is not Scheme.NONE and not webhook.delivery_id
+    options = SendOptions(
+        key=key, is_checked=True, key_suffices=has_providers_id, tolerates_outage=True
+    )
     # By the ID of the socket, not by its queue: a repeat may arrive after a renaming.
-    return Delivery(payload, SendOptions(key=key, is_checked=True), call_ids(socket.id, key, [0]))
+    return Delivery(payload, options, call_ids(socket.id, key, [0]))
 
 
 def _as_event(socket: Socket, payload: Payload) -> Payload:

@@ -247,7 +247,7 @@ def _send(control: Control, address: str, payloads: Sequence[Payload], run_id: R
     socket = sockets.find(control, address)
     messages = calls.messages(control, socket, payloads, SendOptions(run_id=run_id))
     backlog.expect(control, socket.queue, messages)
-    calls.send_messages(control, socket, messages, 0.0)
+    calls.send_messages(control, socket, messages)
 
 
 def _check_run(

@@ -1,34 +1,55 @@
 """The IDs of the calls that a send with an idempotency key starts, or repeats.
 
-At the first use of a key, the ID of a call is derived from the key, its scope (usually the socket)
-and the position in the send. Workers drop every message with a cancelled ID, so a key that is used
-again needs another ID. `keys.present` leads from the first ID to the latest
+At the first use of a key, the ID of a call is derived from the key and its scope (usually the
+socket), and in a list also from the value. Workers drop every message with a cancelled ID, so a key
+that is used again needs another ID. `keys.present` leads from the first ID to the latest
 (`state/calls/reused_keys.py`).
 """
 
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 
 from flowctl.base.clock import within
 from flowctl.errors import StateDenied, StateUnavailable
 from flowctl.model.calls.cancellation_keys import ANYWHERE, Recipient
-from flowctl.model.calls.messages import SendOptions
+from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.ids import CallId, call_ids
 from flowctl.model.networks.flow import Socket
 from flowctl.services.control import Control
+from flowctl.services.outages import needing_database
+lazy from flowctl.model.calls.keyed_inputs import KeyUse, fingerprint_of
+lazy from flowctl.portable.formats.fingerprints import Fingerprint
+lazy from flowctl.services.records import repeated_keys
 
-TIMEOUT = 2.0
-"""Seconds that a send with a key waits for the database."""
+_TIMEOUT = 2.0
+"""Seconds that a send which `tolerates_outage` waits for the database."""
 
 
-def latest_ids(control: Control, network: str, key: str, ids: Sequence[CallId]) -> list[CallId]:
+@contextmanager
+def checking(control: Control, options: SendOptions) -> Iterator[None]:
+    """Surround the queries about the key of a send.
+
+    Without them, the send could overtake a delayed call, or be dropped with a cancelled one. So it
+    fails in an outage of the database. If it `tolerates_outage`, only the block ends.
+    """
+    if options.tolerates_outage:
+        with suppress(StateUnavailable), within(_TIMEOUT):
+            yield
+    else:
+        with needing_database(control, "a send with a key"):
+            yield
+
+
+def latest_ids(
+    control: Control, network: str, options: SendOptions, ids: Sequence[CallId]
+) -> list[CallId]:
     """Return the IDs that a key gives to calls now, from its first ones.
 
     `errors rm` may have freed the key, or the record of a composition may have been deleted.
     """
     present = {id_: id_ for id_ in ids}
-    if key:
-        with suppress(StateUnavailable, StateDenied), within(TIMEOUT):
+    if options.key:
+        with checking(control, options), suppress(StateDenied):
             keys = control.store.traffic.keys
             present = keys.present(network, ids)
             deleted = keys.deleted_with_dropped_steps(network, list(present.values()))
@@ -43,36 +64,58 @@ def id_of_key(control: Control, socket: Socket, key: str) -> CallId:
     return control.store.traffic.keys.present(socket.network, [first])[first]
 
 
-def ids_of_send(
-    control: Control,
-    socket: Socket,
-    options: SendOptions,
-    positions: Iterable[int],
-    scope: str = "",
+def first_ids(
+    control: Control, network: str, scope: str, options: SendOptions, inputs: Sequence[Fingerprint]
 ) -> list[CallId]:
-    """Return the IDs of the calls at these positions of a send.
+    """Return the IDs of the first calls of a key for these values, of a list or of a single send.
 
-    `scope` replaces the scope of the socket's keys.
+    Raises:
+        KeyConflict: the account may not read the inputs on which the IDs depend.
+    """
+    uses = []
+    for given in inputs:
+        use = KeyUse(scope, options.key, given)
+        if items := options.items:
+            use = use._replace(position=items.count, occurrence=items.add(given.digest))
+        uses.append(use)
+
+    try:
+        return control.store.traffic.list_keys.first_ids(network, uses)
+    except StateDenied as error:
+        if not (options.items and control.store.traffic.keys.used(network, [uses[0].single_id])):
+            raise
+        raise repeated_keys.uncompared(uses[0].single_id) from error
+
+
+def ids_of_send(
+    control: Control, socket: Socket, options: SendOptions, payloads: Sequence[Payload]
+) -> list[CallId]:
+    """Return the IDs of the calls of a send, whose large values are stored.
 
     A key whose call was cancelled before it started gets a new call.
     """
-    ids = call_ids(scope or socket.scope_of_keys, options.key, positions)
-    if not options.key:
-        return ids
+    scope = options.key_scope or socket.scope_of_keys
+    if not (options.key and payloads):
+        return call_ids(scope, "", range(len(payloads)))
 
     control.may_send(socket.network, socket.name)
     keys = control.store.traffic.keys
     network = socket.network
-    present = {id_: id_ for id_ in ids}
+    # Several arguments of one call have their positions in the key.
+    ids = [] if options.items else call_ids(scope, options.key, range(len(payloads)))
+    present: dict[CallId, CallId] = {}
 
-    # Messages are accepted while the database is unavailable. Callers cannot use a key again.
-    with suppress(StateUnavailable, StateDenied), within(TIMEOUT):
-        present = keys.present(network, ids)
-        # A worker that has not confirmed the cancellation may have started the call.
-        is_shared = scope not in ("", socket.scope_of_keys)  # with other sockets
-        recipient = ANYWHERE if is_shared else Recipient(network, socket.name)
-        cancelled = keys.cancelled_unstarted(recipient, list(present.values()), confirmed=True)
-        if free := {first: last for first, last in present.items() if last in cancelled}:
-            present |= keys.renew(network, free, options.delay)
+    with checking(control, options):
+        if len(ids) <= 1:
+            ids = first_ids(control, network, scope, options, list(map(fingerprint_of, payloads)))
 
-    return [present[id_] for id_ in ids]
+        with suppress(StateDenied):  # callers cannot use a key again
+            present = keys.present(network, ids)
+            # A worker that has not confirmed the cancellation may have started the call.
+            is_shared = scope != socket.scope_of_keys  # with other sockets
+            recipient = ANYWHERE if is_shared else Recipient(network, socket.name)
+            cancelled = keys.cancelled_unstarted(recipient, list(present.values()), confirmed=True)
+            if free := {first: last for first, last in present.items() if last in cancelled}:
+                present |= keys.renew(network, free, options.delay)
+
+    return [present.get(id_, id_) for id_ in ids]

@@ -1,93 +1,99 @@
-"""Warns a sender who has used a key again with other arguments.
+"""Refuses a send whose key was used with other arguments, before any of it is sent.
 
-Workers report what no sender can see: in an outage of the database, and for accounts with hidden
-payloads. If the message reaches no worker either, the sender is warned that nothing was compared.
+The first sender records the input of a key, so of two senders at once only one succeeds. An account
+that may not read inputs cannot compare them; a worker does that (`agentd/worker/commit/`).
 """
 
-from collections.abc import Collection
-from contextlib import suppress
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import NamedTuple
 
-from flowctl.base.clock import within
 from flowctl.base.text.formatting import first_of
-from flowctl.errors import FlowError
-from flowctl.model.calls.keyed_inputs import Fingerprints, other_arguments
+from flowctl.errors import FlowError, KeyConflict, NotFound, StateDenied
+from flowctl.model.calls.keyed_inputs import Fingerprints
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId
-from flowctl.portable.formats.fingerprints import Fingerprint, fingerprint
+from flowctl.portable.formats.fingerprints import Fingerprint
 from flowctl.services.control import Control
-lazy from flowctl.services.records import keys, send_warnings
 lazy from flowctl.services.values import transfers
 
-MOST_COMPARED = 16 << 20
-"""Bytes of a large value up to which its content is compared."""
-_BY_POSITION = (
-    "; with several values, a key stands for their positions, so one that has moved may run twice"
-)
+
+class KeyClaim(NamedTuple):
+    """The result of `claim`."""
+
+    network: str = ""
+    new: Collection[CallId] = ()
+    """The calls whose keys were not used before."""
+    is_compared: bool = True
 
 
-def check(
-    control: Control,
-    network: str,
-    sent: Fingerprints,
-    *,
-    delay: float = 0.0,
-    withheld: Collection[CallId] = (),
-) -> None:
-    """Record the inputs of an accepted send, and warn of those that differ from the first ones.
+def claim(control: Control, network: str, sent: Fingerprints, delay: float = 0.0) -> KeyClaim:
+    """Record the inputs of new keys, and compare those of the others.
 
-    `withheld` are the repeats that the sender has not published, so that no worker compares them.
+    Raises:
+        KeyConflict: a key has other arguments; nothing is recorded.
     """
-    first = _note_inputs(control, network, sent, delay)
-    if first is None:
-        _warn_uncompared(withheld, "the first ones cannot be read")
-        return
-    differences = {id_: _differs(control, first[id_], sent[id_]) for id_ in first}
-    if changed := [id_ for id_, differs in differences.items() if differs]:
-        send_warnings.warn(other_arguments(changed) + (_BY_POSITION if len(sent) > 1 else ""))
-    too_large = [id_ for id_, differs in differences.items() if differs is None]
-    _warn_uncompared(too_large, f"a value has more than {MOST_COMPARED >> 20} MiB")
+    if not sent:
+        return KeyClaim()
+    account = control.store.accounts.cached
+    if account and account.role is Role.CALLER:
+        return KeyClaim(is_compared=False)
+
+    try:
+        first = control.store.traffic.keys.claim(network, sent, delay)
+    except StateDenied:  # the account has hidden payloads
+        return KeyClaim(is_compared=False)
+
+    claimed = KeyClaim(network, sent.keys() - first.keys())
+    with released_on_error(control, claimed):
+        if other := other_inputs(control, first, sent):
+            raise KeyConflict(
+                f"nothing was sent: the key belongs to call {first_of(other)}, "
+                "which has other arguments",
+                remedy="put what distinguishes the work into the key",
+            )
+    return claimed
 
 
-def _note_inputs(
-    control: Control, network: str, sent: Fingerprints, delay: float
-) -> Fingerprints | None:
-    """Record new inputs, and return the first inputs of the repeats; None if they are not read."""
-    # An error would make the sender believe that nothing was sent.
-    with suppress(FlowError), within(keys.TIMEOUT):
-        account = control.store.accounts.cached
-        if account is None or account.role is not Role.CALLER:
-            return control.store.traffic.keys.note_inputs(network, sent, delay)
-    return None
+@contextmanager
+def released_on_error(control: Control, claimed: KeyClaim) -> Iterator[None]:
+    """Surround a send; if it fails, the new keys of its unsent values are free again."""
+    try:
+        yield
+    except FlowError as error:
+        if unsent := {*claimed.new} - {*error.accepted, *error.unconfirmed}:
+            with suppress(FlowError):
+                control.store.traffic.keys.forget_inputs(claimed.network, unsent)
+        raise
 
 
-def _warn_uncompared(ids: Collection[CallId], reason: str) -> None:
-    if ids:
-        send_warnings.warn(
-            f"the key of call {first_of(sorted(ids))} was used again; the new arguments are dropped"
-            f" without a comparison, because {reason}"
-        )
+def uncompared(call_id: CallId) -> KeyConflict:
+    """Return the error for a repeat whose arguments neither its sender nor a worker can compare."""
+    return KeyConflict(
+        f"nothing was sent: the key belongs to call {call_id}, "
+        "and this account may not read its arguments to compare them",
+        remedy="if the arguments are the same, the work is accepted already; else use another key",
+    )
 
 
-def _differs(control: Control, first: Fingerprint, later: Fingerprint) -> bool | None:
-    """Return whether two inputs differ; None if that depends on a value that is too large."""
-    if first.differs(later):
+def other_inputs(control: Control, first: Fingerprints, sent: Fingerprints) -> list[CallId]:
+    """Return the calls for which a later input is not certain to be the first one."""
+    return sorted(id_ for id_ in first if not _is_same(control, first[id_], sent[id_]))
+
+
+def _is_same(control: Control, first: Fingerprint, later: Fingerprint) -> bool:
+    if first.matches(later):
         return True
-    is_compared = True
-    with suppress(FlowError):  # the first value may have been collected
-        for one, other in zip(first.stored, later.stored, strict=False):
-            if one == other:
-                continue
-            content = _content(control, one)
-            if content != _content(control, other):
-                return True
-            if not content:
-                is_compared = False
-    return False if is_compared else None
+    if first.differs(later):
+        return False
+
+    # A reference without a checksum may be another copy of the same large value.
+    read = partial(_content, control)
+    with suppress(NotFound, StateDenied):  # the first value may have been collected
+        return first.resolved(read).matches(later.resolved(read))
+    return False
 
 
-def _content(control: Control, value_id: str) -> str:
-    """Return the hash of a large value; empty if it is too large to read it for a warning."""
-    value = transfers.find(control, value_id)
-    if value.size > MOST_COMPARED:
-        return ""
-    return fingerprint(b"".join(transfers.chunks(control, value))).whole
+def _content(control: Control, value_id: str) -> Iterator[bytes]:
+    return transfers.chunks(control, transfers.find(control, value_id))

@@ -5,13 +5,16 @@ leading scheduler, else it is the default. It is stored in the state database.
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
 from itertools import takewhile
+
+from msgspec.structs import replace
 
 from flowctl.base.system.polling import poll
 from flowctl.base.text.formatting import duration
 from flowctl.errors import BrokerUnavailable, Denied, InvalidInput
-from flowctl.model.addresses import SocketName, dead_queue, queue_of, socket_queue
+from flowctl.model.addresses import SocketName, dead_queue, has_socket, queue_of, socket_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.retention import (
@@ -205,8 +208,29 @@ def _before(now: datetime, age: Age) -> datetime:
 
 
 def _count_older(control: Control, kind: str, before: datetime, network: str) -> int:
-    letters = _dead_letter_sockets(control, before, network) if kind == "calls" else NO_LETTERS
+    letters = _sockets_to_keep(control, before, network) if kind == "calls" else NO_LETTERS
     return control.store.retention.older(kind, before, network, letters)
+
+
+def _sockets_to_keep(control: Control, before: datetime, network: str) -> DeadLetterSockets:
+    """Return the sockets whose older calls are needed for messages in the broker."""
+    letters = _dead_letter_sockets(control, before, network)
+    repeated = control.store.retention.with_repeated_keys(before, network)
+    recorded = [
+        queue_of(name, SocketName(socket)) for name, socket in repeated if has_socket(socket)
+    ]
+    if not recorded:
+        return letters
+
+    # Without the record of its key, a repeat that is still queued would run.
+    history = control.store.renaming.history()
+    present = {queue: history.present(queue) for queue in recorded}
+    filled = set(present.values())
+    with suppress(BrokerUnavailable, Denied):
+        filled = {
+            name for name, depth in backlog.due_depths(control, filled).items() if depth.total
+        }
+    return replace(letters, with_messages=frozenset(q for q in recorded if present[q] in filled))
 
 
 def _dead_letter_sockets(control: Control, before: datetime, network: str) -> DeadLetterSockets:
@@ -299,7 +323,7 @@ def _remove_calls(
         before,
         network=network,
         with_cancellations=with_cancellations,
-        letters=_dead_letter_sockets(control, before, network),
+        letters=_sockets_to_keep(control, before, network),
         turns=takewhile(lambda _: has_time(), poll(_PAUSE)),
     )
 

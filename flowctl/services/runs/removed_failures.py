@@ -16,7 +16,6 @@ from flowctl.model.addresses import QueueName, dead_queue, queue_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import INCOMPLETE, Message
-from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.tags import Selector
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId
@@ -77,15 +76,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     dead = [dead_queue(queue) for queue in letters]
     numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
 
-    composing = reported_failures.composing_calls(control, calls)
-    _cancel_left_steps(control, calls)
-    _end_letters(control, letters)
-    kept = _end_reports(control, reports) & {call.id for call in calls}
-    kept |= _cancel_connected(control, calls)
-    given_up = _without_failed_steps(control, composing)
-    staying = [call for call in calls if call.id in kept]
-    _release_keys(control, [*given_up, *_joined_values(control, calls), *staying])
-
+    kept = _give_up(control, calls, letters, reports)
     gone |= Counter(kept)
     for call in (call for call in calls if call.id not in kept):
         call_filter = CallFilter(call_id=call.id)
@@ -100,27 +91,28 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     return gone.total()
 
 
-def key_warning(control: Control, calls: Sequence[Call]) -> str:
-    """Return a warning if `remove` frees the key of work that was replayed; else nothing."""
-    runs = earlier_replays.of_calls(control, calls)
-    if not runs:
-        return ""
+def _give_up(
+    control: Control,
+    calls: Sequence[Call],
+    letters: _Letters,
+    reports: Sequence[tuple[Call, Message]],
+) -> set[CallId]:
+    """End what waits for failed calls, and free their keys; return those that stay on record."""
+    replayed = earlier_replays.of_calls(control, calls)
+    composing = reported_failures.composing_calls(control, calls)
 
-    replayed = [call for call in calls if call.id in runs]
-    replays_by_run = {call.run_id: runs[call.id] for call in replayed}
-    owners = [*replayed, *reported_failures.composing_calls(control, replayed)]
+    _cancel_left_steps(control, calls)
+    _end_letters(control, letters)
+    kept = _end_reports(control, reports) & {call.id for call in calls}
+    kept |= _cancel_connected(control, calls)
 
-    for network, group in _first_attempts_by_network(control, owners).items():
-        with_key = set(control.store.traffic.keys.held_by(network, group).values())
-        for call in group:
-            if call.id in with_key:
-                replays = replayed_text(replays_by_run[call.run_id])
-                return (
-                    f"call {call.id[:12]} was {replays}; this frees its key, "
-                    "so another send with that key repeats the work"
-                )
-
-    return ""
+    given_up = _without_failed_steps(control, composing)
+    staying = [call for call in calls if call.id in kept]
+    with_keys = [*given_up, *_joined_values(control, calls), *staying]
+    # The key of work that a replay has done stays used.
+    replayed_runs = {call.run_id for call in calls if call.id in replayed}
+    _release_keys(control, [call for call in with_keys if call.run_id not in replayed_runs])
+    return kept
 
 
 def refuse_other_work(control: Control, selector: Selector, calls: Sequence[Call]) -> None:

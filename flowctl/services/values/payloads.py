@@ -14,6 +14,8 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
 from flowctl.errors import InvalidInput, Malformed, Misconfigured, Refused, StateUnavailable
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import ObjectPayload, Payload
@@ -38,13 +40,19 @@ from flowctl.portable.formats.written_numbers import (
 from flowctl.services.control import Control
 from flowctl.services.outages import needing_database
 from flowctl.services.values.stores import current_store, open_value_store
+lazy from flowctl.portable.formats.fingerprints import with_checksums
 lazy from flowctl.services.values import transfers
 
 _encode = partial(dump_as_written, ensure_ascii=False, separators=(",", ":"))
 
 
 def store_payloads(
-    control: Control, network: str, payloads: Sequence[Payload], socket: str
+    control: Control,
+    network: str,
+    payloads: Sequence[Payload],
+    socket: str,
+    *,
+    has_key: bool = False,
 ) -> list[Payload]:
     """Return payloads for messages: what is large is stored, and replaced by a reference.
 
@@ -63,6 +71,14 @@ def store_payloads(
             else payload
             for payload in payloads
         ]
+
+        if has_key:
+            written = [
+                payload
+                if payload is given
+                else replace(payload, body=with_checksums(payload.body, folder))
+                for payload, given in zip(written, payloads, strict=True)
+            ]
 
         if files := sorted(Path(folder).iterdir()):
             control.may_send(network, socket)

@@ -1,18 +1,19 @@
-"""Keys that are used again: their call was cancelled unstarted, or its failure was removed.
+"""Keys that are used again: their call was cancelled unstarted, or its failure was settled.
 
 The ID of a call follows from its key, and workers drop every message with a cancelled ID. So the
 next call with the key gets an ID that is derived from the cancelled one, and a row leads from the
 first ID to it.
 
 The fingerprint of the input of each call with a key is an entry in `task_entry`. It exists while
-the call is only queued, and accounts with hidden payloads cannot read it.
+the call is only queued, and accounts with hidden payloads cannot read it. The first sender writes
+it. Its `number` is 1 once the send was repeated, since the repeat may still be in the queue.
 
 For example, the idempotency key `order-7` gives the ID A. Call A is cancelled while it is queued.
 The next send gets B, and the row is A -> B; after another cancellation it is A -> C.
 """
 
 from collections.abc import Iterable, Mapping, Sequence, Set
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import Any
 from uuid import UUID
 
@@ -37,14 +38,20 @@ from flowctl.state.db.database import (
     telemetry_writing,
 )
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import among, delete, select
+from flowctl.state.db.rows import among, delete, select, update
 from flowctl.state.db.traffic_tables import CallRow, ReusedKeyRow, TaskEntryRow
 
 _KEPT = timedelta(days=90)
 """After the due time of a call without a record; a cancellation is kept as long."""
+_CLOCK_ERROR = timedelta(seconds=2)
+"""A message that seems to be sent so soon after a cancellation may be the cancelled one."""
 _PRESENT = "SELECT first_id, call_id FROM reused_key WHERE first_id = {0} AND network = {1}"
 _RECORD = 'SELECT id, status, started_at, duration, attempt FROM "call" WHERE id = {0}'
 _END = 'SELECT id, status, finished_at FROM "call" WHERE id = {0}'
+_USED = """SELECT {0} WHERE EXISTS (SELECT 1 FROM "call" WHERE id = {0})
+OR EXISTS (SELECT 1 FROM task_entry WHERE network = {1} AND id = 'key-' || {0})
+OR EXISTS (SELECT 1 FROM reused_key WHERE network = {1} AND first_id = {0})"""
+_HAS_INPUT = "SELECT {0} FROM task_entry WHERE network = {1} AND id = 'key-' || {0}"
 _REPLACE = (
     "ON CONFLICT (first_id, network) DO UPDATE SET call_id = excluded.call_id, at = excluded.at"
 )
@@ -62,6 +69,13 @@ class ReusedKeys(Repository):
         """Return the ID of the latest call of each key, by that of its first call."""
         rows = look_up(self.database, _PRESENT, [(id_, network) for id_ in first_ids])
         return {id_: id_ for id_ in first_ids} | {row[0]: row[1] for row in rows}
+
+    @reading
+    def used(self, network: str, first_ids: Sequence[CallId]) -> set[CallId]:
+        """Return those of these IDs whose keys were sent before."""
+        return {
+            id_ for (id_,) in look_up(self.database, _USED, [(id_, network) for id_ in first_ids])
+        }
 
     @reading
     def cancelled_unstarted(
@@ -126,7 +140,8 @@ class ReusedKeys(Repository):
         return [
             sent
             for sent in messages
-            if sent.sent_at and any(end < micros(sent.sent_at) for end in ends[sent.id])
+            if sent.sent_at
+            and any(end < micros(sent.sent_at - _CLOCK_ERROR) for end in ends[sent.id])
         ]
 
     def release(self, network: str, calls: Sequence[Call]) -> None:
@@ -143,13 +158,18 @@ class ReusedKeys(Repository):
         self, network: str, ids: Sequence[CallId], keyed: Set[CallId]
     ) -> dict[CallId, CallId]:
         """Do the same as `held_by`; `keyed` are the calls that may be the first of a key."""
-        later = self._first_ids(network, ids)
+        later = self._renewed(network, ids)
         present = self.present(network, sorted(keyed - {*later.values()}))
         # A key that leads to another call has been used again.
         return {first: last for first, last in present.items() if first == last} | later
 
+    def first_ids(self, network: str, ids: Sequence[CallId]) -> dict[CallId, CallId]:
+        """Reverse `present`."""
+        renewed = self._renewed(network, ids)
+        return {id_: id_ for id_ in ids} | {last: first for first, last in renewed.items()}
+
     @reading
-    def _first_ids(self, network: str, ids: Sequence[CallId]) -> dict[CallId, CallId]:
+    def _renewed(self, network: str, ids: Sequence[CallId]) -> dict[CallId, CallId]:
         """Return those of these calls that have used a key again, by the first ID of that key."""
         row = ReusedKeyRow
         by_first_id: dict[CallId, CallId] = {}
@@ -166,31 +186,62 @@ class ReusedKeys(Repository):
 
         `cancelled` and the result have the IDs of calls by those of the first calls.
         """
+        ids = {first: next_id(last) for first, last in cancelled.items()}
+        self._point(network, ids, delay)
+        return ids
+
+    def hand_over(
+        self, network: str, calls: Sequence[Call], new: Mapping[str, CallId]
+    ) -> set[CallId]:
+        """Give the keys of calls to the `new` calls that do their work; return those with one."""
+        # Many IDs have the form of those of keys, such as the IDs of scheduled calls.
+        holders = self.held_by(network, calls)
+        entries = look_up(self.database, _HAS_INPUT, [(id_, network) for id_ in holders.values()])
+        with_input = {id_ for (id_,) in entries}
+        holders = {first: last for first, last in holders.items() if last in with_input}
+        if not holders:
+            return set()
+
+        self._point(network, {first: new[last] for first, last in holders.items()}, 0.0)
+        now = self.database.clock.now()
+        for last in sorted(holders.values()):
+            where = [TaskEntryRow.network == network, TaskEntryRow.id == _INPUT + last]
+            update(self.database, TaskEntryRow, where, id=_INPUT + new[last], at=now)
+        return {new[last] for last in holders.values()}
+
+    def _point(self, network: str, ids: Mapping[CallId, CallId], delay: float) -> None:
+        """Let the first IDs of keys lead to these calls."""
         now = self.database.clock.now()
         due = micros(now + timedelta(seconds=delay))
-        ids = {first: next_id(last) for first, last in cancelled.items()}
         rows = [(network, first, id_, due) for first, id_ in sorted(ids.items())]
         columns = ("network", "first_id", "call_id", "at")
         insert_rows(self.database, "reused_key", columns, rows, _REPLACE)
         has_record = fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.id == ReusedKeyRow.call_id))
         is_old = ReusedKeyRow.network == network, ReusedKeyRow.at < now - _KEPT
         delete(self.database, ReusedKeyRow, *is_old, ~has_record)
-        return ids
+
+    @telemetry_writing
+    def claim(self, network: str, inputs: Fingerprints, delay: float = 0.0) -> Fingerprints:
+        """Record the inputs of a send whose keys are new; return the first inputs of the others."""
+        first = self.note_inputs(network, inputs, delay)
+        for chunk in chunks(sorted(_INPUT + id_ for id_ in first)):
+            row = TaskEntryRow
+            where = [row.network == network, row.id.in_(chunk), row.number == 0]
+            update(self.database, row, where, number=1)
+        return first
 
     @telemetry_writing
     def note_inputs(self, network: str, inputs: Fingerprints, delay: float = 0.0) -> Fingerprints:
-        """Record the inputs of calls that have none on record; return those of the others."""
-        return note_inputs(self.database, network, inputs, delay)
+        """Do the same as `claim` for messages that were sent already."""
+        rows = _entries(self.database, network, inputs, delay)
+        new = upsert(self.database, "task_entry", _ENTRY, rows, "ON CONFLICT DO NOTHING")
+        earlier = [id_ for id_ in inputs if _INPUT + id_ not in new]
+        return _recorded_inputs(self.database, network, earlier)
 
     @reading
     def recorded_inputs(self, network: str, ids: Sequence[CallId]) -> Fingerprints:
         """Return the inputs of those of these calls that were sent before."""
         return _recorded_inputs(self.database, network, ids)
-
-    @telemetry_writing
-    def replace_inputs(self, network: str, inputs: Fingerprints) -> None:
-        """Record the inputs with which calls run."""
-        replace_inputs(self.database, network, inputs)
 
     @telemetry_writing
     def forget_inputs(self, network: str, ids: Iterable[str]) -> None:
@@ -203,15 +254,6 @@ def next_id(call_id: CallId) -> CallId:
     return CallId(derived_id("reused", call_id))
 
 
-def note_inputs(
-    database: Database, network: str, inputs: Fingerprints, delay: float = 0.0
-) -> Fingerprints:
-    """Do the same as `ReusedKeys.note_inputs` in the present transaction."""
-    rows = _entries(database, network, inputs, delay)
-    new = upsert(database, "task_entry", _ENTRY, rows, "ON CONFLICT DO NOTHING")
-    return _recorded_inputs(database, network, [id_ for id_ in inputs if _INPUT + id_ not in new])
-
-
 def _recorded_inputs(database: Database, network: str, ids: Sequence[CallId]) -> Fingerprints:
     row = TaskEntryRow
     recorded = Fingerprints()
@@ -222,17 +264,6 @@ def _recorded_inputs(database: Database, network: str, ids: Sequence[CallId]) ->
     return recorded
 
 
-def replace_inputs(
-    database: Database, network: str, inputs: Fingerprints, delay: float = 0.0
-) -> None:
-    """Do the same as `ReusedKeys.replace_inputs` in the present transaction."""
-    rule = (
-        "ON CONFLICT (network, id) DO UPDATE SET body = excluded.body, at = excluded.at"
-        " WHERE task_entry.body <> excluded.body"
-    )
-    insert_rows(database, "task_entry", _ENTRY, _entries(database, network, inputs, delay), rule)
-
-
 def forget_inputs(database: Database, network: str, ids: Iterable[str]) -> None:
     """Delete the recorded inputs of calls in the present transaction."""
     if entries := [_INPUT + id_ for id_ in ids]:
@@ -240,13 +271,10 @@ def forget_inputs(database: Database, network: str, ids: Iterable[str]) -> None:
         delete(database, TaskEntryRow, TaskEntryRow.network == network, is_input)
 
 
-def is_input_in_use(at: datetime) -> Any:
-    """Return the condition that an entry has the input of a call that ends after a time."""
+def is_input_in_use() -> Any:
+    """Return the condition that an entry has the input of a call that is on record."""
     entry_id = TaskEntryRow.id
-    record = CallRow.select(SQL("1")).where(
-        CallRow.id == fn.SUBSTR(entry_id, len(_INPUT) + 1),
-        CallRow.status.not_in(list(TERMINAL)) | (CallRow.finished_at >= at),
-    )
+    record = CallRow.select(SQL("1")).where(CallRow.id == fn.SUBSTR(entry_id, len(_INPUT) + 1))
     return (fn.SUBSTR(entry_id, 1, len(_INPUT)) == _INPUT) & fn.EXISTS(record)
 
 

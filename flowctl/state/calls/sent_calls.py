@@ -6,18 +6,17 @@ sender.
 
 `sender` is the outcome of the sending call. Its `sent` has the new records, and its `outgoing`
 their messages. A send whose ID is taken, as by the same idempotency key, is dropped, or gets a new
-ID if the sender `may_repeat`, as a Celery task does. These functions change the sender in place, so
-that only the remaining messages are stored and published.
+ID if the sender `may_repeat`, as a Celery task does. A send that is no exact repeat becomes a
+failed call (`key_conflicts.py`). These functions change the sender in place, so that only the
+remaining messages are stored and published.
 """
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any
 
 from msgspec import structs
 
 from flowctl.base.text.approval_links import hide_links
-from flowctl.base.text.formatting import first_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.cancellation_keys import Recipient
 from flowctl.model.calls.commits import Finished
@@ -32,15 +31,15 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import update, write_events
 from flowctl.state.db.traffic_tables import CallRow
 lazy from flowctl.model.calls import dropped_sends, keyed_inputs
-lazy from flowctl.state.calls import reused_keys
+lazy from flowctl.portable.tasks.list_keys import split_item_key
+lazy from flowctl.state.calls import key_conflicts, reused_keys
+lazy from flowctl.state.calls.list_keys import ListKeys
 lazy from flowctl.state.calls.restarted_keys import RestartedKeys
 
 SENT = "sent"
 """The action of the event that names the sender of a separate call."""
-_STATUS = 'SELECT id, status FROM "call" WHERE id = {0}'
 _SENT = """SELECT parent FROM "call"
 WHERE parent {among} AND parent <> '' AND plug = '' AND replays = ''"""
-_WITHOUT_RESULT = (CallStatus.FAILED, CallStatus.CANCELLED)
 _DELAYED = "SELECT message_id FROM timer WHERE message_id = {0}"
 
 
@@ -48,7 +47,9 @@ def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
     """Record the `sent` calls of these outcomes, and remove from them those sent before."""
     first: dict[str, Call] = {}
     for sender in senders:
-        _reuse_keys(database, sender)
+        if any(sent.message.keyed for sent in sender.outgoing):
+            _reuse_keys(database, sender)
+            key_conflicts.refuse_sends(database, sender)
         for call in sender.sent:
             first.setdefault(call.id, call)
 
@@ -65,10 +66,6 @@ def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
         repeats = {
             call.id for call in sender.sent if call.id not in written or first[call.id] is not call
         }
-
-        if inputs := _keyed_inputs(sender, {call.id for call in sender.sent} - repeats):
-            delay = max(sent.delay for sent in sender.outgoing)
-            reused_keys.replace_inputs(database, sender.call.network, inputs, delay)
 
         if not repeats:
             continue
@@ -122,12 +119,6 @@ def add_outputs(database: Database, counts: Mapping[str, int]) -> None:
 
 def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
     """Remove the sent calls whose keys are on record."""
-    network = sender.call.network
-    now = database.clock.now()
-    inputs = _keyed_inputs(sender, repeats)
-    first = reused_keys.note_inputs(database, network, inputs)
-    with_other_input = [id_ for id_ in first if first[id_].differs(inputs[id_])]
-
     dropped_outputs = sum(bool(call.parent) for call in sender.sent if call.id in repeats)
     # The others have no key, such as the one notice that several failures send to a gather.
     sends = {call.id for call in sender.sent if call.id in repeats and not call.plug}
@@ -139,44 +130,12 @@ def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
         dropped = dropped_sends.DroppedSends(
             attempt=sender.call.attempt, count=len(sends), reason=reason
         )
-        sender.events += (dropped.event(sender.call, now),)
+        sender.events += (dropped.event(sender.call, database.clock.now()),)
 
-    changed: dict[str, Any] = {"outputs": sender.call.outputs - dropped_outputs}
-    warning = _warning(database, sends)
-    if with_other_input:
-        warning += f"warning: {keyed_inputs.other_arguments(with_other_input)}\n"
-        sender.events += tuple(
-            keyed_inputs.reuse_event(id_, network, now) for id_ in with_other_input
-        )
-    if uncompared := [id_ for id_ in first if keyed_inputs.is_uncompared(first[id_], inputs[id_])]:
-        warning += f"warning: {keyed_inputs.uncompared_values(uncompared)}\n"
-    if warning:
-        changed["output"] = hide_links(sender.call.output) + warning
-
-    sender.call = structs.replace(sender.call, **changed)
+    sender.call = structs.replace(sender.call, outputs=sender.call.outputs - dropped_outputs)
     if sender.record:
         # The row of a call that starts a canvas also counts the first steps.
-        changed["outputs"] = CallRow.outputs - dropped_outputs
-        update(database, CallRow, [CallRow.id == sender.call.id], **changed)
-
-
-def _keyed_inputs(sender: Finished, ids: Collection[str]) -> keyed_inputs.Fingerprints:
-    messages = [sent.message for sent in sender.outgoing if sent.message.id in ids]
-    keyed = [message for message in messages if message.keyed]
-    return keyed_inputs.fingerprints_of(keyed) if keyed else {}
-
-
-def _warning(database: Database, repeats: Collection[CallId]) -> str:
-    """Return a line for a sender's output if some of its keys are of calls without a result."""
-    rows = look_up(database, _STATUS, [(id_,) for id_ in sorted(repeats)])
-    ended = sorted(id_ for id_, status in rows if status in _WITHOUT_RESULT)
-    if not ended:
-        return ""
-    return (
-        "warning: nothing was sent for the keys of the failed or cancelled calls "
-        f"{first_of(ended)}; "
-        "retry these calls, free their keys with `flowctl errors rm`, or use other keys\n"
-    )
+        add_outputs(database, {sender.call.id: -dropped_outputs})
 
 
 def _send_again(database: Database, sender: Finished, repeats: set[CallId]) -> None:
@@ -195,6 +154,8 @@ def _reuse_keys(database: Database, sender: Finished) -> None:
     If that call was cancelled before it started, the send gets a new ID. So does a send with
     `restart_failed` whose work has failed.
     """
+    _follow_lists(database, sender)
+
     sent_ids = {call.id for call in sender.sent}
     keyed = {
         sent.message.id: sent.delay
@@ -217,6 +178,22 @@ def _reuse_keys(database: Database, sender: Finished) -> None:
         ids |= _restart(database, sender, latest, max(keyed[first] for first in latest))
 
     _replace_ids(sender, {first: last for first, last in ids.items() if first != last})
+
+
+def _follow_lists(database: Database, sender: Finished) -> None:
+    """Give values the IDs under which they were sent before, in a list or alone."""
+    uses: dict[CallId, keyed_inputs.KeyUse] = {}
+    lengths = Counter[tuple[str, str]]()
+    for message in (sent.message for sent in sender.outgoing if sent.message.id in sender.keys):
+        scope, key = sender.keys[message.id]
+        use = keyed_inputs.KeyUse(scope, key, keyed_inputs.fingerprint_of(message))
+        if item := split_item_key(key):
+            use = use._replace(key=item[0], position=lengths[scope, item[0]], occurrence=item[1])
+            lengths[scope, item[0]] += 1
+        uses[message.id] = use
+
+    first_ids = ListKeys(database).first_ids(sender.call.network, list(uses.values()))
+    _replace_ids(sender, {own: id_ for own, id_ in zip(uses, first_ids, strict=True) if own != id_})
 
 
 def _restart(
@@ -242,6 +219,8 @@ def _restart(
 
 
 def _replace_ids(sender: Finished, ids: Mapping[CallId, CallId]) -> None:
+    if not ids:
+        return
     sender.sent = tuple(_with_id(call, ids.get(call.id, call.id)) for call in sender.sent)
     sender.outgoing = tuple(
         structs.replace(sent, message=_with_id(sent.message, ids[sent.message.id]))

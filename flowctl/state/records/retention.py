@@ -6,18 +6,19 @@ return a purged message from the trash. The repeats of an idempotency key are kn
 its call. An empty `who` marks a retention time of the scheduler.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from datetime import datetime
 from typing import Any, NamedTuple
 
 from msgspec import structs
-from peewee import SQL, Expression, fn
+from peewee import SQL, Expression, Value, fn
 
 from flowctl.model.calls.call_events import AS_NEW_CALL, GATHER
 from flowctl.model.calls.dropped_sends import DROPPED_SENDS
 from flowctl.model.calls.messages import PURGED, REMOVED
 from flowctl.model.cluster.retention import NO_LETTERS, Age, DeadLetterSockets
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.portable.tasks.derived_ids import ERA
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow
 from flowctl.state.db.caught_calls import has_caught_failure
 from flowctl.state.db.database import Repository, reading, snapshot, writing
@@ -34,8 +35,10 @@ from flowctl.state.db.traffic_tables import (
     QueuedCallRow,
     RetentionRow,
     SampleRow,
+    SettlementRow,
     SlotRow,
     StreamValueRow,
+    TaskEntryRow,
     TimerRow,
     TrashRow,
 )
@@ -111,6 +114,17 @@ class Retention(Repository):
             where.append(event_may_expire())
         return count(self.database, table, *where)
 
+    @snapshot
+    def with_repeated_keys(self, before: datetime, network: str = "") -> list[tuple[str, str]]:
+        """Return the networks and sockets of the older calls whose keys were sent again."""
+        entry = TaskEntryRow
+        repeated = entry.select(fn.SUBSTR(entry.id, 5)).where(
+            entry.at < before, entry.number > 0, entry.id.startswith("key-")
+        )
+        where = CallRow.id.in_(repeated), *within(CallRow, network=network)
+        query = CallRow.select(CallRow.network, CallRow.socket).where(*where).distinct()
+        return [(name, socket) for name, socket in self.database.rows(query)]
+
     def expire(self, kind: str, before: datetime, network: str = "") -> int:
         """Delete older rows of the tables that declare `Expires(kind)`; count such records."""
         records = 0
@@ -133,22 +147,21 @@ def expired_calls(
 ) -> list[Any]:
     """Return the conditions for the calls that ended earlier, and to which no open work refers.
 
-    A failure is kept with its dead letter. So are the first call of its run, which has the key, the
-    other failed calls, which have a part of the state of its canvases, and the retries, which show
-    their outcome. With a `period`, which ends by `before`, only its calls and their runs are read.
+    A run with a dead letter is kept whole, and so is one whose replay or restart is on record: a
+    repair needs their keys. With a `period`, which ends by `before`, only its calls and their runs
+    are read.
     """
     where = _is_in(period, CallRow) if period else [CallRow.at < before]
     where.append(CallRow.status.in_(sorted(TERMINAL)))
     # A retried call keeps its `at`, and the events of its run must outlast its outputs.
     where += [CallRow.finished_at.is_null() | (CallRow.finished_at < before)]
-    where += [~_has_needed_value(), ~_has_stored_message(), ~_begins_open_run()]
-    where += [~_may_repeat_purged_key(), ~awaits_dropped_steps()]
+    where += [~_has_needed_value(), ~_has_stored_message(), ~_is_needed_by_run(before)]
+    where += [~_may_repeat_purged_key(), ~awaits_dropped_steps(), ~_has_successor_run()]
     where.append(CallRow.run_id.not_in(_runs_with_returning_steps(network, period)))
     if letters.possible:
-        is_unneeded = (CallRow.status != CallStatus.FAILED) & (CallRow.parent != "")
-        is_unneeded &= CallRow.replays == ""
-        with_letters = _runs_with_dead_letters(letters, network, period)
-        where.append(is_unneeded | CallRow.run_id.not_in(with_letters))
+        where.append(CallRow.run_id.not_in(_runs_with_dead_letters(letters, network, period)))
+    if letters.with_messages:
+        where.append(~_may_have_queued_repeat(letters.with_messages))
     return [*where, *within(CallRow, network=network)]
 
 
@@ -243,9 +256,12 @@ def _may_repeat_purged_key() -> Any:
     """
     queue = CallRow.network.concat(".").concat(CallRow.socket)
     purges = TrashRow.select(SQL("1")).where(TrashRow.origin == queue, TrashRow.at <= CallRow.at)
+    return _has_derived_id() & (CallRow.plug == "") & fn.EXISTS(purges)
+
+
+def _has_derived_id() -> Any:
     # The ID of a call with a key is a UUID of version 5; one in 64 random IDs looks the same.
-    is_derived = (fn.SUBSTR(CallRow.id, 13, 1) == "5") & fn.SUBSTR(CallRow.id, 17, 1).in_([*"89ab"])
-    return is_derived & (CallRow.plug == "") & fn.EXISTS(purges)
+    return (fn.SUBSTR(CallRow.id, 13, 1) == "5") & fn.SUBSTR(CallRow.id, 17, 1).in_([*"89ab"])
 
 
 def _runs_with_returning_steps(network: str, period: Period | None) -> Any:
@@ -259,17 +275,50 @@ def _runs_with_returning_steps(network: str, period: Period | None) -> Any:
     return step.select(step.run_id).where(SQL(IS_UNFINISHED), *in_runs, may_return, is_cause)
 
 
-def _begins_open_run() -> Any:
-    """Return the condition that a call is the first of an open run: it has the key and the tags.
+def _is_needed_by_run(before: datetime) -> Any:
+    """Return the condition that a call has a key or the tags of a run that may yet be repaired.
 
-    The other calls of such a run expire, or a run without an end would fill the database.
+    Such a run is open, or has failed since a time. Its other calls expire, or a run without an end
+    would fill the database.
     """
     other = CallRow.alias("other")
-    recorded = other.select(SQL("1")).where(other.run_id == CallRow.run_id, SQL(IS_OPEN_CALL))
+    in_run = other.select(SQL("1")).where(other.run_id == CallRow.run_id)
+    goes_on = fn.EXISTS(in_run.where(SQL(IS_OPEN_CALL))) | has_unrecorded_call(CallRow.run_id)
+    has_failed = SQL(IS_UNFINISHED), other.status == CallStatus.FAILED, other.finished_at >= before
+
     # A failure or a purge resets `outputs`.
     may_have_sent = (CallRow.outputs > 0) | (CallRow.status != CallStatus.FINISHED)
-    goes_on = fn.EXISTS(recorded) | has_unrecorded_call(CallRow.run_id)
-    return (CallRow.parent == "") & may_have_sent & goes_on
+    is_first = (CallRow.parent == "") & may_have_sent
+    # The IDs of all other outputs begin like that of their parent; see `is_keyed_id`.
+    is_apart = fn.SUBSTR(CallRow.id, 1, ERA) != fn.SUBSTR(CallRow.parent, 1, ERA)
+    has_key = (CallRow.parent != "") & (CallRow.plug == "") & is_apart & _has_derived_id()
+    return (is_first | has_key) & (goes_on | fn.EXISTS(in_run.where(*has_failed)))
+
+
+def _has_successor_run() -> Any:
+    """Return the condition that a replay or restart of a call's run is on record.
+
+    It leaves out the calls with keys that have succeeded, and so does its own repair.
+    """
+    successor = CallRow.alias("successor")
+    begins_run = successor.id == SettlementRow.successor, successor.parent == ""
+    is_recorded = successor.select(SQL("1")).where(*begins_run)
+    as_new_run = SettlementRow.kind.in_(["replayed", "restarted"])
+    where = SettlementRow.run_id == CallRow.run_id, as_new_run, fn.EXISTS(is_recorded)
+    return fn.EXISTS(SettlementRow.select(SQL("1")).where(*where))
+
+
+def _may_have_queued_repeat(sockets: Collection[str]) -> Any:
+    """Return the condition that a call's key was sent again, and its queue is not empty."""
+    queue = CallRow.network.concat(".").concat(CallRow.socket)
+    return queue.in_(sorted(sockets)) & fn.EXISTS(_repeated_key())
+
+
+def _repeated_key() -> Any:
+    """Return the entry of a call whose key was sent again (`state/calls/reused_keys.py`)."""
+    entry = TaskEntryRow
+    of_call = entry.network == CallRow.network, entry.id == Value("key-").concat(CallRow.id)
+    return entry.select(SQL("1")).where(*of_call, entry.number > 0)
 
 
 def has_unrecorded_call(run_id: Any) -> Any:

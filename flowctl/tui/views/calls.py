@@ -116,10 +116,6 @@ def _forget(control: Control, target: Target, _argument: str) -> str:
     return f"failure {target.name[:12]} deleted"
 
 
-def _forget_preview(control: Control, target: Target) -> list[Line]:
-    return warning_lines(removed_failures.key_warning(control, [calls.find(control, target.name)]))
-
-
 def _version_plan(control: Control, target: Target) -> ReplayPlan:
     return replay_plans.plan(control, selecting(control, CallFilter(), ran_by=target.address))
 
@@ -172,7 +168,6 @@ CHANGES = (
             command("errors rm", lambda target, _: [target.name, "-y"]),
             _forget,
             "forget",
-            preview=_forget_preview,
         ),
         _FAILED,
     ),

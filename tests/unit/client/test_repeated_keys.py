@@ -1,21 +1,25 @@
-"""A key that is used again with other arguments; warnings are errors, so a repeat outside of `warns` has none."""
+"""What a sender gets for a key that was used before; no worker runs."""
 
-import sys
 from collections.abc import Iterator
 from contextlib import closing
-from importlib import import_module
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
 from msgspec import structs
 
-from flowctl import Flow, LocalFlow, pipeline
+from flowctl import Flow, pipeline
+from flowctl.errors import KeyConflict, PublishFailed
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.keyed_inputs import fingerprint_of
 from flowctl.model.calls.messages import Message, Payload, SendOptions
 from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.retention import Age
+from flowctl.model.ids import call_ids
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
-from flowctl.services.records import repeated_keys, send_warnings
+from flowctl.services.queues import queues
+from flowctl.services.records import retention
 from tests.servers.postgres import PostgresServer
 from tests.support.accounts import OWNER, Team
 from tests.support.stores import finished_commit, migrate_home
@@ -25,28 +29,7 @@ network: shop
 processors:
   tasks:
     source: {code: "def charge(amount, tip=0): pass"}
-    sockets: {charge: charge}
-"""
-APP = """
-from flowctl import App
-
-app = App("reusing")
-
-@app.task
-def charge(amount: int) -> int:
-    return amount
-
-@app.task
-def order(amount: int) -> None:
-    charge.options(key="order-17").send(amount)
-
-@app.task
-def store(text: str) -> None: ...
-
-@app.task
-def scan(letters: str) -> None:
-    for letter in letters:
-        store.options(key="scan").send(letter * 1_100_000)
+    sockets: {charge: charge, refund: charge, narrow: {task: charge, queue: {max_length: 1}}}
 """
 
 
@@ -63,70 +46,172 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Flow]:
         yield flow
 
 
+def queued_ids(shop: Flow) -> list[str]:
+    messages = queues.all_messages(shop._session.control, "shop.tasks.charge")
+    return [message.id for message in messages]
+
+
+def send_by_position(shop: Flow, values: list[int], key: str) -> list[str]:
+    """Send a list with the IDs that release 0.9.0 gave to it."""
+    control, socket = shop._session.control, shop._session.socket("tasks.charge")
+    payloads = [Payload(body=b"%d" % value) for value in values]
+    ids = call_ids(socket.scope_of_keys, key, range(len(values)))
+    return calls.send(control, socket, payloads, SendOptions(key=key), ids=ids)
+
+
+def ids_of_list(shop: Flow, values: list[object], key: str = "import") -> list[str]:
+    return [handle.id for handle in shop.tasks.charge.send_many(values, key=key)]
+
+
 @pytest.mark.parametrize("delay", [0, "1h"])
-def test_other_arguments_are_reported(shop: Flow, delay: object) -> None:
+def test_other_arguments_are_refused(shop: Flow, delay: object) -> None:
     charge = shop.tasks.charge.options(key="order-17", delay=delay)
     first = charge.send({"euros": 18, "cents": 0})
     assert charge.send({"cents": 0.0, "euros": 18}).id == first.id
     assert charge.send(amount={"euros": 18, "cents": 0}).id == first.id
-    with pytest.warns(UserWarning, match=f"call {first.id} was used again with other") as caught:
-        assert charge.send({"euros": 19, "cents": 0}).id == first.id
-    assert caught[0].filename == __file__
+    before = queued_ids(shop)
+
+    with pytest.raises(KeyConflict, match=f"call {first.id}, which has other arguments") as caught:
+        charge.send({"euros": 19, "cents": 0})
+
+    assert not caught.value.may_be_accepted
+    assert queued_ids(shop) == before
+    assert charge.send({"euros": 18, "cents": 0}).id == first.id
 
 
 def test_named_arguments_may_have_another_order(shop: Flow) -> None:
     charge = shop.tasks.charge.options(key="order-17")
     assert charge.send(amount=18, tip=2).id == charge.send(tip=2, amount=18).id
-    with pytest.warns(UserWarning, match="other arguments"):
+    with pytest.raises(KeyConflict):
         charge.send(amount=2, tip=18)
 
 
-def test_a_list_may_grow_but_not_shift(shop: Flow) -> None:
-    charge = shop.tasks.charge
-    first = [handle.id for handle in charge.send_many([1, 2, 3], key="import")]
-    *repeated, added = [handle.id for handle in charge.send_many([1, 2, 3, 4], key="import")]
-    assert repeated == first
-    assert added not in first
-    with pytest.warns(UserWarning, match="keys of 2 calls .* stands for their positions"):
-        charge.send_many([1, 3, 4], key="import")
+def test_digits_that_a_float_would_lose_count() -> None:
+    one, same, other = (
+        fingerprint_of(Payload(body=text))
+        for text in (b"0.10000000000000000001", b"1.00000000000000000010e-1", b"0.1")
+    )
+    assert one.matches(same)
+    assert not one.matches(other)
 
 
-def test_large_values_are_compared_by_their_content(shop: Flow) -> None:
+def test_a_send_that_was_not_accepted_leaves_its_key_free(shop: Flow) -> None:
+    narrow = shop.tasks.narrow
+    narrow.send(1)
+    with pytest.raises(PublishFailed):
+        narrow.options(key="order-17").send(18)
+
+    queues.purge(shop._session.control, "shop.tasks.narrow")
+    assert narrow.options(key="order-17").send(19).status == "queued"
+
+
+def test_a_value_of_a_list_is_known_by_its_content_and_occurrence(shop: Flow) -> None:
+    bob, cem, second_bob = ids_of_list(shop, ["bob", "cem", "bob"])
+    ann, *repeated, third_bob = ids_of_list(shop, ["ann", "cem", "bob", "bob", "bob"])
+
+    assert repeated == [cem, bob, second_bob]
+    assert len({ann, bob, cem, second_bob, third_bob}) == 5
+    assert ids_of_list(shop, ["bob"], key="another import") != [bob]
+
+
+def test_a_value_is_the_same_work_alone_and_in_a_list(shop: Flow) -> None:
+    alone = shop.tasks.charge.options(key="import").send("ann").id
+    bob, ann = ids_of_list(shop, ["bob", "ann"])
+    assert ann == alone != bob
+
+    _, cem = ids_of_list(shop, ["bob", "cem"], key="export")
+    assert shop.tasks.charge.options(key="export").send("cem").id == cem
+
+
+def test_a_list_that_was_sent_by_position_is_not_sent_again(shop: Flow) -> None:
+    earlier = send_by_position(shop, [*range(150), 0], "import")
+
+    new, *repeated = ids_of_list(shop, [-1, *reversed(range(150)), 0])
+
+    assert repeated == [*reversed(earlier[:150]), earlier[150]]
+    assert new not in earlier
+    assert ids_of_list(shop, [149]) == [earlier[149]]
+
+
+def test_a_value_that_may_be_one_of_such_a_list_is_refused(shop: Flow) -> None:
+    earlier = send_by_position(shop, [1, 2], "import")
+    with pytest.raises(KeyConflict, match=earlier[1]):
+        ids_of_list(shop, [1, 3, 4])
+    assert queued_ids(shop) == earlier
+
+
+def test_large_values_are_compared_by_their_checksums(shop: Flow) -> None:
+    charge, values = shop.tasks.charge.options(key="scan"), shop._session.control.store.values
+    first = charge.send({"a": 1, **dict.fromkeys(map(str, range(1001)), "x" * 1100)})
+    values.delete_chunks(values.list_values()[0].id, 1000)
+
+    assert charge.send({**dict.fromkeys(map(str, range(1001)), "x" * 1100), "a": 1}) == first
+    with pytest.raises(KeyConflict):
+        charge.send({"a": 2, **dict.fromkeys(map(str, range(1001)), "x" * 1100)})
+
+
+def test_large_values_of_a_list_are_known_by_their_content(shop: Flow) -> None:
+    one, other = b"a" * 1_100_000, b"b" * 1_100_000
+    first = ids_of_list(shop, [one, other])
+    assert ids_of_list(shop, [other, one]) == first[::-1]
+
+
+def test_large_values_without_checksums_are_read(shop: Flow) -> None:
+    control, socket = shop._session.control, shop._session.socket("tasks.charge")
+    stored = calls.sendable(control, "shop", [calls.bytes_payload(b"a" * 1_100_000)])
+    (first,) = calls.send(control, socket, stored, SendOptions(key="scan"))
+
     charge = shop.tasks.charge.options(key="scan")
-    charge.send("a" * 1_100_000)
-    charge.send("a" * 1_100_000)
-    with pytest.warns(UserWarning, match="other arguments"):
-        charge.send("b" * 1_100_000)
+    assert charge.send(b"a" * 1_100_000).id == first
+    with pytest.raises(KeyConflict):
+        charge.send(b"b" * 1_100_000)
 
 
-def test_a_value_that_is_too_large_to_compare_is_reported(
-    shop: Flow, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(repeated_keys, "MOST_COMPARED", 1 << 20)
-    charge = shop.tasks.charge.options(key="scan")
-    first = charge.send("a" * 1_100_000)
-    with pytest.warns(
-        UserWarning, match="without a comparison, because a value has more than 1 MiB"
+def test_a_canvas_compares_its_input_its_arguments_and_its_tasks(shop: Flow) -> None:
+    charge, refund = shop.tasks.charge, shop.tasks.refund
+    first = pipeline(charge, refund.s(tip=1)).send(18, key="order-17")
+    assert pipeline(charge, refund.s(tip=1)).send(18, key="order-17") == first
+
+    for steps, amount in (
+        ((charge, refund.s(tip=2)), 18),
+        ((charge, refund.s(tip=1)), 19),
+        ((refund, charge.s(tip=1)), 18),
+        ((charge, refund.s(tip=1), charge), 18),
     ):
-        assert charge.send("b" * 1_100_000).id == first.id
+        with pytest.raises(KeyConflict):
+            pipeline(*steps).send(amount, key="order-17")
+    assert len(queued_ids(shop)) == 1
 
 
-def test_a_canvas_compares_its_input_and_its_arguments(shop: Flow) -> None:
-    charge, shown = shop.tasks.charge, []
-    with send_warnings.shown_by(shown.append):
-        for tip, amount, warnings in ((1, 18, 0), (1, 18, 0), (2, 18, 1), (1, 19, 2)):
-            pipeline(charge, charge.s(tip=tip)).send(amount, key="order-17")
-            assert len(shown) == warnings
+def test_the_canvases_of_a_list_are_known_by_their_inputs(shop: Flow) -> None:
+    steps = pipeline(shop.tasks.charge, shop.tasks.refund)
+    first = steps.send_many([1, 2], key="import")
+    assert steps.send_many([3, 2, 1], key="import")[1:] == first[::-1]
+    assert len(queued_ids(shop)) == 3
+
+
+def test_a_key_lasts_while_its_repeat_is_queued(shop: Flow) -> None:
+    control = shop._session.control
+    repeated, single = (shop.tasks.charge.options(key=key) for key in ("repeated", "single"))
+    ids = [repeated.send(18).id, single.send(18).id]
+    repeated.send(18)
+    finished = [finished_commit(id_, socket="tasks.charge", run_id=id_) for id_ in ids]
+    control.store.traffic.recorder.commit(finished)
+
+    def kept() -> list[str]:
+        retention.collect(control, [Age(kind="calls", seconds=0)])
+        return [call.id for call in control.store.traffic.calls.find(ids)]
+
+    assert kept() == ids[:1]
+    control.broker.purge("shop.tasks.charge")
+    assert kept() == []
 
 
 def test_a_key_is_free_again_without_its_record(shop: Flow) -> None:
     charge, traffic = shop.tasks.charge.options(key="order-17"), shop._session.control.store.traffic
     traffic.recorder.commit([finished_commit(charge.send(18).id)])
     assert traffic.calls.delete(CallFilter()) == 1
-    shown: list[str] = []
-    with send_warnings.shown_by(shown.append):
-        charge.send(19)
-    assert shown == []
+    assert charge.send(19).status == "queued"
 
 
 def test_the_input_of_a_key_expires_with_the_records(shop: Flow) -> None:
@@ -149,7 +234,7 @@ def test_only_a_send_after_the_cancellation_is_late(shop: Flow) -> None:
     traffic.cancels.cancel(queued.id)
     traffic.cancels.cancel_run(finished.run_id)
     traffic.retries.give_up([failed.id])
-    now = control.clock.now()
+    now = control.clock.now() + timedelta(seconds=3)
     later = [structs.replace(first, sent_at=now) for first in (queued, failed, finished)]
     assert traffic.keys.sent_after_cancellation("shop", [queued, *later]) == later[:2]
 
@@ -162,7 +247,7 @@ def test_a_send_with_the_first_id_of_a_released_key_is_late(shop: Flow, status: 
     (first,) = calls.messages(control, socket, [Payload(body=b"1")], SendOptions(key="k"))
     ended = finished_commit(first.id, status=status, finished_at=control.clock.now())
     traffic.recorder.commit([ended])
-    later = structs.replace(first, sent_at=control.clock.now())
+    later = structs.replace(first, sent_at=control.clock.now() + timedelta(seconds=3))
     assert traffic.keys.sent_after_cancellation("shop", [later]) == []
     traffic.keys.release("shop", [ended.call])
     assert traffic.keys.sent_after_cancellation("shop", [first, later]) == [later]
@@ -186,20 +271,8 @@ def test_accounts_that_read_no_inputs_send_with_keys(
                 assert queued.send(18).id == queued.send(19).id  # a worker compares them
                 delayed = flow.tasks.charge.options(key=f"{name}-delayed", delay="1h")
                 first = delayed.send(18)
-                with pytest.warns(UserWarning, match=f"{first.id} .* without a comparison"):
-                    assert delayed.send(19).id == first.id
+                with pytest.raises(KeyConflict, match=f"{first.id}, and this account may not read"):
+                    delayed.send(19)
 
-
-def test_the_sends_of_tasks_are_compared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (tmp_path / "reusing_app.py").write_text(APP)
-    monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.delitem(sys.modules, "reusing_app", raising=False)
-    tasks = import_module("reusing_app")
-    with LocalFlow() as local:
-        outputs = [tasks.order.send(amount).call.output for amount in (18, 18, 19)]
-        assert ["other arguments" in output for output in outputs] == [False, False, True]
-        assert local.results(tasks.charge) == [18]
-        outputs = [tasks.scan.send(letters).call.output for letters in ("a", "b")]
-        assert ["without a comparison" in output for output in outputs] == [False, True]
-        with pytest.warns(UserWarning, match="other arguments"):
-            tasks.charge.options(key="order-17").send(20)
+                listed = flow.tasks.charge.options(key=f"{name}-list", delay="1h")
+                assert listed.send_many([1, 2]) == listed.send_many([2, 1])[::-1]

@@ -273,7 +273,8 @@ class SocketChannel(Channel):
 
     def _call(self, target: Socket, message: AlertMessage, key: str) -> list[CallId]:
         body = msgspec.json.encode({name: getattr(message, name) for name in self._keys})
-        return calls.send(self._control, target, [Payload(body=body)], SendOptions(key=key))
+        options = SendOptions(key=key, key_suffices=True, tolerates_outage=True)
+        return calls.send(self._control, target, [Payload(body=body)], options)
 
 
 CHANNELS: dict[str, Callable[[Control, SplitResult], Channel]] = {

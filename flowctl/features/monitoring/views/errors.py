@@ -118,7 +118,7 @@ def _delete_group(control: Control, target: Target, _argument: str) -> str:
 def _delete_preview(control: Control, target: Target) -> list[Line]:
     _, exception = _socket_and_exception(target)
     failed = _calls_of(control, target, repeated=True) if exception else []
-    return warning_lines(removed_failures.key_warning(control, failed)) + _message_lines(failed)
+    return _message_lines(failed)
 
 
 def _command_line(verb: str, queue_verb: str) -> Callable[[Target, str], str]:

@@ -1,0 +1,227 @@
+"""Keys in the sends of tasks, after replays, and under retention."""
+
+import sys
+from collections.abc import Iterator
+from datetime import timedelta
+from importlib import import_module
+from pathlib import Path
+from types import ModuleType
+
+import pytest
+
+from flowctl import LocalFlow
+from flowctl.errors import CallFailed, KeyConflict
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.cluster.retention import Age
+from flowctl.model.ids import call_ids
+from flowctl.services.calls import calls, replays, retrying
+from flowctl.services.records import retention
+from flowctl.services.runs import removed_failures
+
+APP = """
+from flowctl import App
+
+app = App("reusing")
+done = []
+broken = set()
+
+@app.task
+def charge(amount: int) -> int:
+    if "charge" in broken:
+        raise ConnectionError("the bank is down")
+    done.append(amount)
+    return amount
+
+@app.task(hide_input=True)
+def store(text: str) -> None:
+    done.append(text[0])
+
+@app.task
+def ship() -> None:
+    if "ship" in broken:
+        raise ConnectionError("the carrier is down")
+
+@app.task
+def order(amounts: list[int]) -> None:
+    for amount in amounts:
+        charge.options(key="order-17").send(amount)
+    ship.send()
+
+@app.task
+def order_later() -> None:
+    charge.options(key="order-17").send(18)
+    ship.options(delay="30d").send()
+
+@app.task
+def payroll(amounts: list[int]) -> None:
+    charge.options(key="payroll").send_many(amounts)
+
+@app.task
+def scan(letter: str) -> None:
+    store.options(key="scan").send(letter * 1_100_000)
+"""
+
+
+@pytest.fixture
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
+    (tmp_path / "reusing_app.py").write_text(APP)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.delitem(sys.modules, "reusing_app", raising=False)
+    return import_module("reusing_app")
+
+
+@pytest.fixture
+def flow(shop: ModuleType) -> Iterator[LocalFlow]:
+    with LocalFlow() as local:
+        local.load(shop.app)
+        yield local
+        local.failures()
+
+
+def refused(flow: LocalFlow) -> list[Call]:
+    return [call for call in flow.failures() if call.failure.type == "key"]
+
+
+def retry(flow: LocalFlow, call: Call) -> None:
+    list(retrying.retry(flow._control, [call]))
+    flow.advance(0)
+
+
+def collect(flow: LocalFlow) -> None:
+    flow.advance("8d")
+    retention.collect(flow._control, [Age(kind="calls", seconds=timedelta(days=7).total_seconds())])
+
+
+def test_the_send_of_a_task_with_other_arguments_fails_its_run(flow, shop):
+    first = shop.charge.options(key="order-17").send(18)
+    shop.order.send([18])
+    assert refused(flow) == []
+
+    second = shop.order.send([19])
+
+    (failed,) = refused(flow)
+    assert (failed.run_id, failed.parent) == (second.id, second.id)
+    assert f"call {first.id}, which has other arguments" in failed.failure.message
+    assert (first.result(), shop.done) == (18, [18])
+    assert len(flow.results(shop.ship)) == 2
+
+
+def test_the_retry_of_a_refused_send_runs_only_if_its_key_is_free(flow, shop):
+    shop.broken.add("charge")
+    shop.charge.options(key="order-17").send(18)
+    (first,) = flow.failures()
+    shop.broken.clear()
+    shop.order.send([19])
+
+    retry(flow, *refused(flow))
+    assert shop.done == []
+
+    removed_failures.remove(flow._control, [first])
+    retry(flow, *refused(flow))
+    assert (shop.done, flow.failures()) == ([19], [])
+    assert shop.charge.options(key="order-17").call(19) == 19
+    assert shop.done == [19]
+
+
+def test_a_task_that_sends_with_the_key_of_a_failed_call_does_not_end_as_done(flow, shop):
+    shop.broken.add("charge")
+    shop.charge.options(key="order-17").send(18)
+    (first,) = flow.failures()
+    shop.broken.clear()
+
+    run = shop.order.send([18])
+    (failed,) = refused(flow)
+    assert failed.run_id == run.id
+    assert f"call {first.id}, which has failed" in failed.failure.message
+
+    retry(flow, first)
+    retry(flow, failed)
+    assert (shop.done, flow.failures()) == ([18], [])
+
+
+def test_an_attempt_cannot_use_a_key_for_two_values(flow, shop):
+    with pytest.raises(CallFailed, match="this call has used the key with other arguments"):
+        shop.order.call([18, 19])
+    assert shop.done == []
+
+    shop.order.call([18, 18])
+    assert shop.done == [18]
+
+
+@pytest.mark.slow
+def test_large_and_hidden_values_of_tasks_are_compared(flow, shop):
+    shop.scan.send("a")
+    shop.scan.send("a")
+    shop.store.options(key="scan").send("a" * 1_100_000)
+    assert refused(flow) == []
+
+    shop.scan.send("b")
+    (failed,) = refused(flow)
+    assert (failed.failure.input, shop.done) == (None, ["a"])
+
+
+def test_each_value_of_a_list_runs_once_whoever_sends_it(flow, shop):
+    shop.payroll.send([2, 3, 3])
+    shop.payroll.send([1, 3, 2])
+    shop.charge.options(key="payroll").send_many([4, 3, 3, 3, 1])
+    assert (shop.done, flow.failures()) == ([2, 3, 3, 1, 4, 3], [])
+
+
+def test_a_task_repeats_a_list_that_was_sent_by_position(flow, shop):
+    socket = flow._socket(shop.charge)
+    ids = call_ids(socket.scope_of_keys, "payroll", range(2))
+    calls.send(
+        flow._control, socket, [Payload(b"2"), Payload(b"3")], SendOptions(key="payroll"), ids=ids
+    )
+    flow.advance(0)
+
+    shop.payroll.send([1, 2, 3])
+    assert (shop.done, flow.failures()) == ([2, 3, 1], [])
+
+
+def test_a_key_follows_its_work_to_a_replay(flow, shop):
+    sender = shop.charge.options(key="order-17")
+    shop.broken.add("charge")
+    sender.send(18)
+    (failed,) = flow.failures()
+    shop.broken.clear()
+
+    replay = replays.replay(flow._control, failed.id)
+    flow.advance(0)
+    removed_failures.remove(flow._control, [failed])
+
+    assert sender.send(18).id == shop.charge.handle(key="order-17").id == replay.id
+    assert (sender.call(18), shop.done) == (18, [18])
+    with pytest.raises(KeyConflict):
+        sender.send(19)
+
+
+@pytest.mark.filterwarnings("ignore:the new run leaves out")
+def test_a_key_lasts_while_its_run_or_a_restart_of_it_can_be_repaired(flow, shop):
+    sender = shop.order.options(key="order-17", restart_failed=True)
+    shop.broken.add("ship")
+    sender.send([18])
+    (first,) = flow.failures()
+    collect(flow)
+
+    sender.send([18])
+    removed_failures.remove(flow._control, [first])
+    collect(flow)
+
+    shop.broken.clear()
+    sender.send([18])
+    assert (shop.done, len(flow.results(shop.ship))) == ([18], 1)
+    with pytest.raises(KeyConflict):
+        shop.charge.options(key="order-17").send(19)
+
+
+def test_a_key_lasts_while_its_run_is_open_and_no_longer(flow, shop):
+    shop.order_later.send()
+    collect(flow)
+    with pytest.raises(KeyConflict):
+        shop.charge.options(key="order-17").send(19)
+
+    flow.advance("30d")
+    collect(flow)
+    assert shop.charge.options(key="order-17").call(19) == 19
