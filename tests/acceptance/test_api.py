@@ -157,7 +157,8 @@ def test_requests_with_one_key_run_once(api: Api, web: str, shop: Stage) -> None
         assert set(threads.map(order, range(10))) == {4711}
     assert Counter(shop.executions())["4711"] == 1
     other = api("POST", at("step"), web, json=4712, headers={"Idempotency-Key": "order-1"})
-    assert (other.json(), "other arguments" in other.headers["Flowctl-Warning"]) == (4711, True)
+    assert (other.status_code, "other arguments" in other.json()["detail"]) == (422, True)
+    assert "4712" not in shop.executions()
 
 
 def test_token_grants_the_permissions_of_its_role(api: Api, cluster: Cluster) -> None:

@@ -15,6 +15,7 @@ from tests.support.api import Api
 from tests.support.browser import open_page, start_browser
 from tests.support.cluster import Cluster, until
 from tests.support.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.uncompared_sends import send_uncompared
 
 RECIPE = """network: expenses
 processors:
@@ -118,8 +119,9 @@ def test_a_repeat_of_a_key_does_not_replace_the_approved_value(office: Office) -
     cluster, text = office.cluster, "x" * (MAX_LISTED_INPUT + 1)
 
     def send(amount: int) -> None:
-        claim = json.dumps({"for": "cruise", "amount": amount, "text": text})
-        cluster.flowctl("send", "review.claim", "-", "--key", "cruise", stdin=claim)
+        claim = {"for": "cruise", "amount": amount, "text": text}
+        with cluster.control() as control:
+            send_uncompared(control, "expenses/review.claim", claim, "cruise")
 
     def queue() -> dict[str, Any]:
         queues = cluster.json("ls", "queues")["items"]

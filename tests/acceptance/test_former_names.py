@@ -48,7 +48,7 @@ def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 
 
 def test_a_function_repeats_a_key_under_the_name_in_its_code(cluster: Cluster) -> None:
-    first = cluster.flowctl("send", "shop/pay.charge", "2", "--key", "order-1").strip()
+    first = cluster.flowctl("send", "shop/pay.charge", "1", "--key", "order-1").strip()
     assert json.loads(cluster.flowctl("call", "shop/tasks.checkout", "1")) == first
     assert cluster.flowctl("result", first).strip() == "1"
     other = json.loads(cluster.flowctl("call", "mall/tasks.checkout", "3"))

@@ -17,7 +17,7 @@ from unittest import mock
 import pytest
 
 from flowctl import CallFailed, Flow, LocalFlow, TimedOut
-from flowctl.errors import Refused
+from flowctl.errors import KeyConflict, Refused
 from flowctl.portable.tasks import sending
 
 TASKS = """
@@ -104,7 +104,7 @@ def tasks(project: Path) -> Any:
 def test_sends_run_at_once_with_mocks_hooks_and_delays(tasks: Any) -> None:
     with LocalFlow() as flow, mock.patch.object(tasks, "charge") as charge:
         handle = tasks.pay.options(key="a").send(Decimal("1.10"))
-        with pytest.warns(UserWarning, match="other arguments"):
+        with pytest.raises(KeyConflict, match="other arguments"):
             tasks.pay.options(key="a").send(Decimal(5))
         charge.assert_called_once_with(Decimal("1.10"))
         assert (handle.status, handle.progress) == ("finished", "charging")

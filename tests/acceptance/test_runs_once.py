@@ -13,13 +13,16 @@ from functools import partial
 
 import pytest
 
-from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.base import exit_codes
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import Payload
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, publishing, queued
+from flowctl.services.calls import calls, queued
 from flowctl.services.networks import sockets
 from tests.acceptance.network_driver import STEPS, Stage, stage
 from tests.support.cluster import Cluster, until
 from tests.support.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.uncompared_sends import send_uncompared
 
 CODE = (
     STEPS
@@ -96,56 +99,54 @@ def test_keyed_call_runs_once_regardless_of_repeats_and_senders(cluster: Cluster
         until(lambda: runs(net)["6"] == 4, "the dead letter runs again, with its retry")
 
 
-def test_a_key_with_other_arguments_is_reported(cluster: Cluster) -> None:
-    with stage(cluster, "reused") as net, cluster.control() as control:
+def refused_sends(net: Stage, socket: str) -> list[Call]:
+    return [call for call in net.calls(socket, CallStatus.FAILED) if call.failure.type == "key"]
+
+
+def test_a_key_with_other_arguments_is_an_error_or_a_failure(cluster: Cluster) -> None:
+    with stage(cluster, "reused") as net:
         net.apply({"a": net.code_processor(CODE, "gated", concurrency=1)})
-        (first,) = net.send("a.gated", ["x"], "--key", "one")
+        first = net.command("send", "a.gated", '"x"', "--key", "one").strip()
         net.await_executions(1)
 
-        def repeat(value: str) -> str:
-            return cluster.invoke("send", "reused/a.gated", f'"{value}"', "--key", "one").stderr
+        done = cluster.invoke("send", "reused/a.gated", '"y"', "--key", "one")
+        assert done.returncode == exit_codes.CONFLICT
+        assert f"the key belongs to call {first}, which has other arguments" in done.stderr
 
-        def count_events() -> int:
-            return sum(event["action"] == "key reused" for event in control.store.dump()["event"])
-
-        assert f"warning: the key of call {first} was used again" in repeat("while it runs")
+        send_uncompared(net.control, "reused/a.gated", "while it runs", "one")
+        until(lambda: refused_sends(net, "a.gated"), "the worker refuses the message")
         net.open_gate()
-        net.values([first])
-        assert "warning" not in repeat("x")
-        assert "other arguments" in repeat("after its end")
-        until(lambda: count_events() == 2, "the worker reports both messages")
-        wait_until_drained(net, "a.gated")
-        assert (count_events(), runs(net)) == (2, Counter({"x": 1}))
+        assert net.values([first]) == ["x"]
+        for value in ("x", "after its end"):
+            send_uncompared(net.control, "reused/a.gated", value, "one")
+        until(lambda: net.ready("a.gated.dead") == 2, "both messages are dead letters")
+
+        net.command("errors", "retry", "--all", "-y")
+        net.wait_for_finished("a.gated", 3)
+        until(lambda: net.ready("a.gated.dead") == 2, "both are refused again")
+        assert (len(refused_sends(net, "a.gated")), runs(net)) == (2, Counter({"x": 1}))
+        assert net.values([first]) == ["x"]
 
 
-def test_a_cancelled_key_that_its_sender_cannot_check_is_reported(cluster: Cluster) -> None:
-    with stage(cluster, "freed") as net, cluster.control() as control:
+def test_a_cancelled_key_that_its_sender_cannot_check_is_a_failure(cluster: Cluster) -> None:
+    with stage(cluster, "freed") as net:
         net.apply({"a": net.code_processor(CODE, "step")})
-        socket = sockets.find(control, "freed/a.step")
-
-        def send_as_in_outage(call_id: str) -> None:
-            options = SendOptions(key="k")
-            made = calls.messages(control, socket, [Payload(body=b"1")], options, ids=[call_id])
-            publishing.publish(control, socket, made)
-
-        def reported() -> list[str]:
-            events = control.store.dump()["event"]
-            return [event["object"] for event in events if "is dropped; send" in event["note"]]
-
-        (done,) = net.send("a.step", [1], "--key", "done")
+        done = net.command("send", "a.step", "1", "--key", "done").strip()
+        freed = net.command("send", "a.step", "2", "--key", "freed", "--delay", "1h").strip()
         net.values([done])
-        (freed,) = net.send("a.step", [1], "--key", "freed", "--delay", "1h")
         cluster.flowctl("cancel", freed)
-        send_as_in_outage(done)
-        send_as_in_outage(freed)
-        until(reported, "the worker reports the message")
-        wait_until_drained(net, "a.step")
-        assert reported() == [freed]
+        wait_until_drained(net, "a.step")  # longer than clocks may differ
 
-        # Now the cancelled call has a record, which the worker looks up too.
-        send_as_in_outage(freed)
-        wait_until_drained(net, "a.step")
-        assert reported() == [freed, freed]
+        send_uncompared(net.control, "freed/a.step", 1, "done")
+        send_uncompared(net.control, "freed/a.step", 2, "freed")
+        until(lambda: net.ready("a.step.dead"), "the worker refuses the message")
+        (refused,) = refused_sends(net, "a.step")
+        assert freed in refused.failure.message
+
+        net.command("errors", "retry", refused.id)
+        until(
+            lambda: runs(net) == Counter({"1": 1, "2": 1}), "the retry sends it with the free key"
+        )
 
 
 def test_a_key_that_is_sent_again_while_it_runs_runs_once(cluster: Cluster) -> None:

@@ -11,6 +11,7 @@ from flowctl.services.records import tags
 from tests.support.api import Api
 from tests.support.cluster import Cluster, until
 from tests.support.cluster_fixtures import start_cluster
+from tests.support.uncompared_sends import send_uncompared
 
 RECIPE = """network: shop
 processors:
@@ -124,21 +125,23 @@ def test_tags_and_keys_over_http(cluster: Cluster) -> None:
         api.stop()
 
 
-@pytest.mark.filterwarnings("ignore:the key of call .* other arguments")
+def repeat(flow: Flow, socket: str, value: object, key: str) -> None:
+    send_uncompared(flow._session.control, f"shop/{socket}", value, key)
+
+
 def test_the_input_of_a_repeated_key_gives_no_tags(cluster: Cluster, flow: Flow) -> None:
     cluster.flowctl("pause", "p", "--wait")
-    for order in (81, 82):
-        flow.p.take.send({"id": order}, key="twice")
+    flow.p.take.send({"id": 81}, key="twice")
+    repeat(flow, "p.take", {"id": 82}, "twice")
     cluster.flowctl("resume", "p")
     reaches(flow, 81, "done", "ship.take")
-    flow.p.take.send({"id": 83}, key="twice")
+    repeat(flow, "p.take", {"id": 83}, "twice")
     flow.p.take.send({"id": 84}, key="once")
     reaches(flow, 84, "done", "ship.take")
     (run,) = flow.find_runs("twice")
     assert [tag.value for tag in run.tags] == ["81", "P81"]
 
 
-@pytest.mark.filterwarnings("ignore:the key of call .* other arguments")
 def test_a_repeated_key_gives_no_tags_to_a_held_call(flow: Flow, tmp_path: Path) -> None:
     (busy := tmp_path / "busy").touch()
     flow.p.turn.send(str(busy))
@@ -147,14 +150,14 @@ def test_a_repeated_key_gives_no_tags_to_a_held_call(flow: Flow, tmp_path: Path)
     try:
         reaches(flow, "first", "held", "p.turn")
         reaches(flow, "first claim", "approval", "review.claim")
-        flow.p.turn.send("while held", key="held")
-        flow.review.claim.send({"id": "other claim"}, key="open")
+        repeat(flow, "p.turn", "while held", "held")
+        repeat(flow, "review.claim", {"id": "other claim"}, "open")
         flow.p.turn.send("behind")
         reaches(flow, "behind", "held", "p.turn")
     finally:
         busy.unlink()
     reaches(flow, "behind", "done", "p.turn")
-    flow.p.turn.send("after its end", key="held")
+    repeat(flow, "p.turn", "after its end", "held")
     flow.p.turn("last")
     flow.review.claim.send({"id": "last claim"}, key="another")
     reaches(flow, "last claim", "approval", "review.claim")

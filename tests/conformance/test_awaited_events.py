@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from flowctl import CallFailed, LocalFlow
-from flowctl.errors import InvalidArguments, NotFound, Refused
+from flowctl.errors import InvalidArguments, KeyConflict, NotFound, Refused
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
 from flowctl.model.cluster.retention import Age
@@ -209,7 +209,7 @@ def test_a_key_decides_what_a_repeat_is(local: LocalFlow) -> None:
     for key in ("first", "second", "second"):
         local.advance("10d" if key == "first" else "1d")
         extended.send(Extension(7, 5), key=key)
-    with pytest.warns(UserWarning, match="other arguments"):
+    with pytest.raises(KeyConflict, match="other arguments"):
         extended.send(Extension(7, 100), key="second")
     assert run.result() == 10
 

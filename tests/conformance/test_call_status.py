@@ -84,13 +84,12 @@ def record(control: Control, call_id: CallId, status: CallStatus) -> None:
     )
 
 
-@pytest.mark.filterwarnings("ignore:the keys? of .* other arguments")
 def test_a_repeated_key_does_not_overtake_its_delayed_call(
     control: Control, socket: Socket
 ) -> None:
     (first,) = calls.send(control, socket, ONE, SendOptions(key="k", delay=HOUR))
-    assert Requester(control).send(socket, TWO, SendOptions(key="k")).ids == (first,)
-    repeated, second = calls.send(control, socket, TWO * 2, SendOptions(key="k"))
+    assert Requester(control).send(socket, ONE, SendOptions(key="k")).ids == (first,)
+    repeated, second = calls.send(control, socket, [*ONE, *TWO], SendOptions(key="k").for_list())
     assert repeated == first
     assert [
         (message.id, message.body, bool(message.delayed_until))

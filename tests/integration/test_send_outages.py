@@ -153,7 +153,6 @@ def test_plain_sends_need_no_database(
         handles = list(threads.map(tasks.other.send, range(8)))
     for send in (
         lambda: tasks.other.send(value=1),
-        lambda: tasks.other.send(1, key="a"),
         lambda: tasks.other.options(tags={"order": 1}, priority="high", expires="1h").send(1),
         lambda: asyncio.run(tasks.other.asend(1)),
     ):
@@ -163,6 +162,7 @@ def test_plain_sends_need_no_database(
 
     for subject, send in {
         "a delay": lambda: tasks.other.send(1, delay="1h"),
+        "a send with a key": lambda: tasks.other.send(1, key="a"),
         "a large value": lambda: tasks.other.send("x" * 17_000_000),
         "a composition": lambda: pipeline(tasks.first, tasks.other).send(1),
         "a call that waits for its result": lambda: tasks.other(1),

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from agentd.execution.frames import Kind
+from flowctl.portable.tasks.list_keys import split_item_key
 from tests.unit.agentd.test_inside_tasks import HEAD, PLACE
 from tests.unit.executors import Bench, printed_text
 
@@ -106,7 +107,7 @@ def test_each_send_of_on_commit_waits_until_the_worker_has_stored_it(load: Any) 
         bench.send(Kind.CREDIT, number=frame.head["number"], answer=None)
     assert (frame.kind, frame.head.get("sends")) == (Kind.DONE, None), frame.body
     assert [len(part) for part in parts] == [1, 1, 1, 1000, 2]
-    assert [send[1] for send in parts[-1]] == ["k#1000", "k#1001"]
+    assert [split_item_key(send[1]) for send in parts[-1]] == [("k", 1000), ("k", 1001)]
 
 
 def test_a_send_that_the_worker_refuses_is_logged(bench: Bench) -> None:

@@ -190,11 +190,10 @@ def test_the_key_of_a_composition_of_other_tasks_is_refused(flow, shop, first):
     with pytest.raises(Refused, match=r"which calls tasks\.price"):
         (shop.blob.s(3) | shop.size).send(key="one")
     assert shop.price.map([first]).send(key="one").id == priced.id
-    with pytest.warns(UserWarning, match="other arguments"):
-        assert shop.price.map(["cup", first]).send(key="one").id == priced.id
-    for other in (shop.price.map([]), shop.price.s(first) | shop.count_down.s(0)):
-        with pytest.warns(UserWarning, match="nothing was sent"):
-            assert other.send(key="one").id == priced.id
+    with_more_steps = shop.price.s(first) | shop.count_down.s(0)
+    for other in (shop.price.map(["cup", first]), shop.price.map([]), with_more_steps):
+        with pytest.raises(Refused, match="nothing was sent"):
+            other.send(key="one")
 
 
 def test_the_key_of_a_composition_is_free_once_its_failed_step_is_removed(flow, shop, tmp_path):
@@ -209,7 +208,7 @@ def test_the_key_of_a_failure_in_a_cancelled_run_is_refused(flow, shop):
     flow.failures()
     cancellations.request_run(flow._control, handle.id)
     with pytest.raises(Refused, match="cancelled"):
-        keyed.send(shop.Order(1, ["tea"]))
+        keyed.send(shop.Order(1, ["pot"]))
 
 
 def test_a_program_is_refused_the_key_of_its_cancelled_composition(flow, shop):

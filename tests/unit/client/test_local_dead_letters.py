@@ -211,7 +211,8 @@ def test_a_run_whose_only_value_failed(start, on_failure, is_done):
 def test_a_failed_gather_keeps_its_values_beyond_the_retention_time(start, monkeypatch):
     with start({"each": "each", "all": "total"}, [gather("wait", "each")]) as flow:
         flow.send("p.each", [1, 2, 3])
-        assert sorted(collect(flow)) == [("p.all", "failed"), ("p.each", "finished")]
+        joined = [("p.all", "joined")] * 2
+        assert sorted(collect(flow)) == [("p.all", "failed"), *joined, ("p.each", "finished")]
         repair(flow, monkeypatch)
         assert flow.results("p.all") == [60]
         assert collect(flow) == []
@@ -251,7 +252,7 @@ def test_the_key_of_a_run_lasts_as_long_as_its_dead_letter(start, monkeypatch):
         keyed = SendOptions(key="order-1")
         flow._send(flow._socket("p.each"), payload([2]), keyed)
         collect(flow)
-        flow._send(flow._socket("p.each"), payload([3]), keyed)
+        flow._send(flow._socket("p.each"), payload([2]), keyed)
         repair(flow, monkeypatch)
         assert flow.results("p.price") == [20]
 

@@ -73,12 +73,10 @@ def keyed(numbers: list[int]) -> None:
         note.options(key="k").send(number)
 
 
-def test_a_key_with_other_arguments_causes_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+def test_the_repeat_of_a_key_is_a_dropped_send() -> None:
     with LocalFlow():
-        keyed.call([1, 2])
-        assert "a key of tasks.note is used again with other arguments" in caplog.text
-        later = keyed.send([3])
-        assert "other arguments" in later.call.output
+        keyed.call([1, 1])
+        later = keyed.send([1])
         assert [sends.reason for sends in later.dropped_sends] == [
             "a call with the same key exists"
         ]

@@ -1,5 +1,6 @@
 """Retention and changed rules leave open work intact."""
 
+from contextlib import nullcontext
 from datetime import timedelta
 from functools import partial
 
@@ -8,7 +9,7 @@ from msgspec import structs
 
 from agentd.local import local_control
 from flowctl import LocalFlow
-from flowctl.errors import Refused
+from flowctl.errors import KeyConflict, Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.canvas import Pipeline, Step
 from flowctl.model.calls.messages import Payload, SendOptions
@@ -232,7 +233,6 @@ def test_retention_keeps_a_key_whose_purged_message_can_return(flow, tmp_path):
 
 
 @pytest.mark.parametrize(("join", "results"), [("zip", [2]), ("latest", [])])
-@pytest.mark.filterwarnings("ignore:the key of call .* other arguments")
 def test_the_keys_of_a_removed_join_are_free_if_it_used_its_values_up(
     flow, tmp_path, join, results
 ):
@@ -243,7 +243,8 @@ def test_the_keys_of_a_removed_join_are_free_if_it_used_its_values_up(
     removed_failures.remove(
         flow._control, failed_calls.failures(flow._control, failed_calls.Choice())
     )
-    send_with_key(flow, "p.bill", "a", b"2", "a")
+    with nullcontext() if results else pytest.raises(KeyConflict):
+        send_with_key(flow, "p.bill", "a", b"2", "a")
     send_with_key(flow, "p.bill", "b", b"4", "b")
     flow.failures()
     assert flow.results("p.bill") == results

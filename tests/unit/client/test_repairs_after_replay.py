@@ -1,11 +1,12 @@
 """Commands warn before they repeat or undo replayed work, and give advice that fits a composition."""
 
+from contextlib import suppress
+
 import pytest
 
 from flowctl import parallel
 from flowctl.services.calls import failed_calls
-from flowctl.tui.core.targets import Target
-from flowctl.tui.registry import registry
+from flowctl.services.calls.calls import CancelledKey
 from tests.apps.billing_app import (
     BROKEN,
     DONE,
@@ -80,17 +81,6 @@ def test_the_warning_of_an_undo_does_not_hide_that_of_repeated_work(flow):
     assert "this repeats its work" in text
 
 
-def test_the_cockpit_warns_before_a_deletion_frees_a_replayed_key(flow):
-    BROKEN.add("a")
-    handle = charge.options(key="k").send("a")
-    BROKEN.clear()
-    output(flow, "replay", handle.id)
-    actions = registry()
-    for kind, name in [("call", handle.id), ("failure", "tasks.charge ValueError")]:
-        preview = actions[f"{kind}.forget"].effect.preview
-        assert "frees" in str(preview(flow._control, Target(kind, name, "tenants")))
-
-
 def test_a_replay_by_tag_reports_that_it_skips_an_undone_saga(flow):
     BROKEN.add("a")
     provision.send("a")
@@ -102,16 +92,18 @@ def test_a_replay_by_tag_reports_that_it_skips_an_undone_saga(flow):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("task", [charge, bill, provision])
-@pytest.mark.parametrize("key", ["k", ""])
-def test_removing_a_replayed_failure_warns_if_that_frees_a_key(flow, task, key):
+@pytest.mark.parametrize("replayed", ["run", "step"])
+def test_removing_a_replayed_failure_frees_no_key(flow, task, replayed):
     BROKEN.add("a")
-    handle = (task.options(key=key) if key else task).send("a")
+    handle = task.options(key="k").send("a")
     BROKEN.clear()
     (failed,) = failed_calls.failures(flow._control, failed_calls.Choice())
-    output(flow, "replay", handle.id)
-    text = output(flow, "errors", "rm", failed.id)
-    assert "1 failed call deleted" in text
-    assert ("this frees its key" in text) is bool(key)
+    output(flow, "replay", handle.id if replayed == "run" else failed.id)
+    assert "1 failed call deleted" in output(flow, "errors", "rm", failed.id)
+
+    with suppress(CancelledKey):  # a composition that was given up
+        task.options(key="k").send("a")
+    assert DONE.count("a") == 1
 
 
 def test_removing_a_restarted_failure_frees_no_key(flow):

@@ -128,8 +128,8 @@ def test_a_key_does_not_repeat_a_replay_that_has_succeeded(flow: LocalFlow) -> N
     first = start(provision)
     BROKEN.clear()
     replay(flow, first)
-    with pytest.warns(UserWarning, match="was replayed"):
-        assert start(provision) == first
+    assert start(provision) != first
+    assert start(provision).status == "finished"
     assert DONE.count("a") == 1
 
 

@@ -20,7 +20,7 @@ NOT_INHERITED = {
     "id", "body", "content_type", "parent", "plug", "argument", "together", "attempt", "hops", "gathers",
     "canvas", "reply_to", "again", "keyed", "sent_at", "scheduled", "reason", "origin", "replays", "extra",
     "delayed_until", "expires", "tags", "tagged", "timed", "round", "polls", "resent", "schedule_id",
-    "passes_none",
+    "passes_none", "key_suffices", "resends",
 }  # fmt: skip
 RELEASED_JSON = {
     "id": 'c', "run_id": 'r', "body": 'MQ==', "content_type": 'text/plain', "parent": 'p', "plug": 'a-b',
@@ -50,7 +50,12 @@ def test_a_child_inherits_all_other_fields() -> None:
 def test_each_option_of_a_send_sets_its_field() -> None:
     options = structs.asdict(FULL_OPTIONS)
     del options["key"], options["delay"], options["is_checked"], options["lifetime"]
-    del options["restart_failed"]
+    del (
+        options["restart_failed"],
+        options["tolerates_outage"],
+        options["key_scope"],
+        options["items"],
+    )
     assert Message.first(CallId("c1"), VALUE, FULL_OPTIONS) == Message(
         b"text", "text/plain", id="c1", keyed=True, **options
     )
@@ -64,8 +69,9 @@ def test_a_first_message_without_options_starts_a_run() -> None:
 
 def test_options_have_the_types_and_defaults_of_their_fields() -> None:
     declared = {field.name: (field.type, field.default) for field in structs.fields(Message)}
+    of_keys = "key", "restart_failed", "tolerates_outage", "key_scope", "items"
     for field in structs.fields(SendOptions):
-        if field.name not in ("key", "delay", "run_id", "is_checked", "lifetime", "restart_failed"):
+        if field.name not in (*of_keys, "delay", "run_id", "is_checked", "lifetime"):
             assert declared[field.name] == (field.type, field.default)
 
 

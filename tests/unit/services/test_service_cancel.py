@@ -166,10 +166,10 @@ def test_a_key_is_free_once_the_workers_of_its_call_have_confirmed(
     apply(control.store, structs.replace(shop(), name="other"))
     confirm(control, 0)
     socket = control.store.flows.socket("parse.rows", network)
-    scope = socket.scope_of_keys if names_scope else ""
-    (first,) = keys.ids_of_send(control, socket, SendOptions(key="k"), [0], scope)
+    options = SendOptions(key="k", key_scope=socket.scope_of_keys if names_scope else "")
+    (first,) = keys.ids_of_send(control, socket, options, [Payload(b"1")])
     control.store.traffic.cancels.cancel(first)
-    (second,) = keys.ids_of_send(control, socket, SendOptions(key="k"), [0], scope)
+    (second,) = keys.ids_of_send(control, socket, options, [Payload(b"1")])
     assert (second != first) is is_free
 
 
