@@ -105,7 +105,7 @@ def refused_sends(net: Stage, socket: str) -> list[Call]:
 
 def test_a_key_with_other_arguments_is_an_error_or_a_failure(cluster: Cluster) -> None:
     with stage(cluster, "reused") as net:
-        net.apply({"a": net.code_processor(CODE, "gated", concurrency=1)})
+        net.apply({"a": net.code_processor(CODE, "gated", concurrency=4)})
         first = net.command("send", "a.gated", '"x"', "--key", "one").strip()
         net.await_executions(1)
 
