@@ -2,7 +2,8 @@
 
 Equal arguments in another spelling match: the order of members, `1` and `1.0`, one argument with or
 without its name, and a large value that was stored twice. A large value counts by the checksum in
-its reference (`with_checksums`), or else by its ID.
+its reference (`with_checksums`), or else by its ID. Of the marks (`type_marks.py`), only those count
+that contain data, such as a private attribute.
 
     >>> first = fingerprint(b'{"order": {"id": 1, "tip": 2}}', is_named=True)
     >>> first.matches(fingerprint(b'{"tip":2.0,"id":1}')), first.matches(fingerprint(b'{"id":1}'))
@@ -23,12 +24,14 @@ from functools import lru_cache
 from itertools import chain
 from typing import Any, NamedTuple
 
-from flowctl.portable.formats.references import KEY, MARK, is_reference
-from flowctl.portable.formats.unset_marks import UNSET
+from flowctl.portable.formats.references import KEY, MARK, inline_json, is_reference
+from flowctl.portable.formats.type_marks import UNSET, Mark, mark_in
 
 CHECKSUM_MARK = "="
 """Begins a checksum, which distinguishes it from the ID of a stored value."""
 _CHECKSUM = "checksum"
+_BEFORE_MARKS = "~"
+_DATA_OF_MARKS = ("attributes", "fields", "hidden", "whole")
 _OF_INLINE = ("type", "data")
 _OF_STORED = ("type", "size", "shape", "dtype", "items")
 _NEW_REFERENCE = rb'"\$flowctl":"([0-9a-f]{32})"(?=,"type")'
@@ -48,9 +51,13 @@ class Fingerprint(NamedTuple):
     """That of the only argument without its name; the same as `whole` for other inputs."""
     stored: tuple[str, ...] = ()
     """The checksums or IDs of its large values, in an order that is independent of the spelling."""
+    marks: str | None = ""
+    """That of the data in its marks, if there is any; None if release 0.9.0 has stored it."""
 
     def differs(self, other: Fingerprint) -> bool:
         """Return whether the inputs differ apart from the contents of their large values."""
+        if self.marks != other.marks and None not in (self.marks, other.marks):
+            return True
         return self.whole not in (other.whole, other.bare) and self.bare != other.whole
 
     def matches(self, other: Fingerprint) -> bool:
@@ -70,18 +77,22 @@ class Fingerprint(NamedTuple):
     @property
     def digest(self) -> str:
         """One hash for all of the input."""
-        return _hash(" ".join((self.bare, *self.stored)).encode()) if self.stored else self.bare
+        if not (self.stored or self.marks):
+            return self.bare
+        return _hash(" ".join((self.bare, *self.stored, self.marks or "")).encode())
 
     @property
     def text(self) -> str:
         """The stored form."""
-        return " ".join((self.whole, self.bare, *self.stored))
+        marks = () if self.marks is None else (_BEFORE_MARKS + self.marks,)
+        return " ".join((self.whole, self.bare, *self.stored, *marks))
 
     @staticmethod
     def read(text: str) -> Fingerprint:
         """Reverse `text`."""
         whole, bare, *stored = text.split(" ")
-        return Fingerprint(whole, bare, tuple(stored))
+        marks = stored.pop()[1:] if stored and stored[-1].startswith(_BEFORE_MARKS) else None
+        return Fingerprint(whole, bare, tuple(stored), marks)
 
 
 @lru_cache(maxsize=1)  # a send needs it for the ID of its call, and for the comparison
@@ -137,14 +148,15 @@ def _checksum(value_id: str, read: ReadValue) -> str:
 
 def _fingerprint(body: bytes, *, is_named: bool) -> Fingerprint:
     stored: list[str] = []
+    marks: list[Any] = []
     try:
-        value = _normal(json.loads(body, parse_float=_number), stored)
+        value = _normal(json.loads(body, parse_float=_number), stored, marks)
         whole = bare = _hash_of_value(value)
         if is_named and isinstance(value, dict) and len(value) <= 1:
             bare = _hash_of_value(next(iter(value.values()), None))
     except (ValueError, ArithmeticError, RecursionError):
         whole = bare = _hash(body)
-    return Fingerprint(whole, bare, tuple(stored))
+    return Fingerprint(whole, bare, tuple(stored), _hash_of_value(marks) if marks else "")
 
 
 def _number(text: str) -> object:
@@ -156,20 +168,48 @@ def _number(text: str) -> object:
     return sign, "".join(map(str, digits)).rstrip("0"), Decimal(text).adjusted()
 
 
-def _normal(value: Any, stored: list[str]) -> Any:
-    """Return a JSON value in one spelling; add what identifies its large values to `stored`."""
-    if is_reference(value):
-        if value[KEY]:
-            checksum = str(value.get(_CHECKSUM))
-            stored.append(checksum if re.fullmatch(r"=[0-9a-f]{32}", checksum) else value[KEY])
-        return KEY, [value.get(name) for name in (_OF_STORED if value[KEY] else _OF_INLINE)]
+def _normal(value: Any, stored: list[str], marks: list[Any]) -> Any:
+    """Return a JSON value in one spelling.
+
+    `stored` gets what identifies its large values, and `marks` the data that only its marks have.
+    """
     if isinstance(value, dict):
-        return {name: _normal(value[name], stored) for name in sorted(value) if name != UNSET}
+        normal = _normal_object(value, stored, marks)
+        if UNSET in value and (data := list(_data_in(mark_in(value)))):
+            marks.append((_hash_of_value(normal), _normal(data, stored, marks)))
+        return normal
     if isinstance(value, list):
-        return [_normal(item, stored) for item in value]
+        return [_normal(item, stored, marks) for item in value]
     if isinstance(value, float) and value.is_integer():
         return int(value)
     return value
+
+
+def _normal_object(value: dict[str, Any], stored: list[str], marks: list[Any]) -> Any:
+    if not is_reference(value):
+        return {
+            name: _normal(value[name], stored, marks) for name in sorted(value) if name != UNSET
+        }
+    if (content := inline_json(value)) is not None:
+        return _normal(json.loads(content, parse_float=_number), stored, marks)
+
+    if value[KEY]:
+        checksum = str(value.get(_CHECKSUM))
+        stored.append(checksum if re.fullmatch(r"=[0-9a-f]{32}", checksum) else value[KEY])
+    return KEY, [value.get(name) for name in (_OF_STORED if value[KEY] else _OF_INLINE)]
+
+
+def _data_in(mark: Mark) -> Iterator[Any]:
+    """Yield the values that a mark and the marks in it add to the JSON beside them."""
+    if not isinstance(mark, dict):  # any sender can write the key of marks
+        return
+    yield from (mark[name] for name in _DATA_OF_MARKS if mark.get(name))
+
+    members = mark.get("members")
+    items = mark.get("items")
+    inner = [members[name] for name in sorted(members)] if isinstance(members, dict) else []
+    for other in inner + (items if isinstance(items, list) else []):
+        yield from _data_in(other)
 
 
 def _hash_of_value(value: object) -> str:

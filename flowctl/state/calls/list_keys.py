@@ -65,12 +65,12 @@ class ListKeys(Repository):
         by_content = defaultdict[str, list[CallId]](list)
         for first in earlier.values():
             if given := inputs.get(latest[first]):
-                by_content[given.digest].append(first)
+                by_content[given._replace(marks=None).digest].append(first)
 
         listed = keys.used(network, list(ids.values()))
         unmatched = [item for item in items if ids[item] not in listed]
         for item in unmatched:
-            equal = by_content[item.input.digest]
+            equal = by_content[item.input._replace(marks=None).digest]
             if item.occurrence < len(equal):
                 ids[item] = equal[item.occurrence]
 

@@ -1,11 +1,14 @@
 """Keys in the sends of tasks, after replays, and under retention."""
 
+import json
 import sys
 from collections.abc import Iterator
-from datetime import timedelta
+from datetime import datetime, timedelta
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
+from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -15,11 +18,15 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.cluster.retention import Age
 from flowctl.model.ids import call_ids
+from flowctl.portable.formats.fingerprints import Fingerprint, fingerprint
 from flowctl.services.calls import calls, replays, retrying
 from flowctl.services.records import retention
 from flowctl.services.runs import removed_failures
 
 APP = """
+from dataclasses import dataclass, field
+from datetime import datetime
+
 from flowctl import App
 
 app = App("reusing")
@@ -56,6 +63,21 @@ def order_later() -> None:
 @app.task
 def payroll(amounts: list[int]) -> None:
     charge.options(key="payroll").send_many(amounts)
+
+@dataclass(frozen=True)
+class Item:
+    name: str
+
+@dataclass
+class Cart:
+    items: frozenset[Item]
+    at: datetime
+    place: tuple[int, int]
+    discount: int = field(init=False, default=0)
+
+@app.task
+def buy(cart: Cart) -> None:
+    done.append(cart.discount)
 
 @app.task
 def scan(letter: str) -> None:
@@ -159,6 +181,44 @@ def test_large_and_hidden_values_of_tasks_are_compared(flow, shop):
     shop.scan.send("b")
     (failed,) = refused(flow)
     assert (failed.failure.input, shop.done) == (None, ["a"])
+
+
+def cart(shop: ModuleType, discount: int = 0) -> Any:
+    items = frozenset(map(shop.Item, "qwertzuiop"))
+    made = shop.Cart(items, datetime(2030, 1, 1, tzinfo=ZoneInfo("Europe/Berlin")), (52, 13))
+    made.discount = discount
+    return made
+
+
+def test_a_field_that_only_a_mark_carries_is_an_argument(flow, shop):
+    buy = shop.buy.options(key="cart")
+    assert buy.send(cart(shop, 30)) == buy.send(cart(shop, 30))
+    with pytest.raises(KeyConflict):
+        buy.send(cart(shop, 40))
+
+    listed = shop.buy.options(key="carts")
+    first = listed.send_many([cart(shop, 1), cart(shop, 2)])
+    assert listed.send_many([cart(shop, 2)]) == first[1:]
+    assert shop.done == [30, 1, 2]
+
+
+def test_a_value_with_marks_repeats_its_plain_json_in_any_process(flow, shop):
+    items = [{"name": name} for name in sorted("qwertzuiop")]
+    plain = {"items": items, "at": "2030-01-01T00:00:00+01:00", "place": [52, 13]}
+    payload = Payload(json.dumps(plain).encode())
+    first = flow._send(flow._socket(shop.buy), payload, SendOptions(key="cart"))
+
+    assert shop.buy.options(key="cart").send(cart(shop)).id == first.id
+    assert shop.done == [0]
+
+
+def test_a_stored_fingerprint_of_0_9_0_matches_the_same_arguments():
+    stored = Fingerprint.read("894f4b84fa9f673b1e015ce16008e4cc f94fe80aa81682a645865089f885b7ea")
+    body = (
+        b'{"at":[1.5,2.0],"$flowctl_unset":["{\\"members\\":{\\"at\\":{\\"type\\":\\"tuple\\"}}}"]}'
+    )
+    assert stored.matches(fingerprint(body, is_named=True))
+    assert not stored.matches(fingerprint(b'{"at":[1.5,3]}', is_named=True))
 
 
 def test_each_value_of_a_list_runs_once_whoever_sends_it(flow, shop):

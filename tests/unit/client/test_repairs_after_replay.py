@@ -103,6 +103,7 @@ def test_removing_a_replayed_failure_frees_no_key(flow, task, replayed):
 
     with suppress(CancelledKey):  # a composition that was given up
         task.options(key="k").send("a")
+    flow.advance("2h")
     assert DONE.count("a") == 1
 
 
