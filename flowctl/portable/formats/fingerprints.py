@@ -2,8 +2,8 @@
 
 Equal arguments in another spelling match: the order of members, `1` and `1.0`, one argument with or
 without its name, and a large value that was stored twice. A large value counts by the checksum in
-its reference (`with_checksums`), or else by its ID. Of the marks (`type_marks.py`), only those count
-that contain data, such as a private attribute.
+its reference (`with_checksums`), or else by its ID. Of the marks (`type_marks.py`), only those with
+data count, such as a private attribute.
 
     >>> first = fingerprint(b'{"order": {"id": 1, "tip": 2}}', is_named=True)
     >>> first.matches(fingerprint(b'{"tip":2.0,"id":1}')), first.matches(fingerprint(b'{"id":1}'))
