@@ -89,5 +89,5 @@ def test_a_send_explains_the_ids_of_its_arguments(shop: Command) -> None:
 
 def test_a_send_that_lacks_an_argument_is_refused(shop: Command) -> None:
     answer = shop("send", "a.go", "--arg", "y=1")
-    assert answer.code == exit_codes.BAD_INPUT
+    assert answer.code == exit_codes.USAGE
     assert "nothing was sent: this call of a.go lacks x" in answer.err
