@@ -27,6 +27,7 @@ from agentd.worker.commit.commits import Commit, commit_of, delay_commits, unrun
 from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.recording import record, record_keyed_tags, record_tags
 from agentd.worker.commit.streams import commit_values, end_stream, stream_commits
+from agentd.worker.commit.tag_checks import answer_tag_checks
 from agentd.worker.executors.batch_outcomes import divide
 from agentd.worker.intake.admission import Admission, Decisions
 from agentd.worker.intake.batching import OpenBatch, batch_of
@@ -337,6 +338,7 @@ class LocalQueue:
         self._calls += len(decisions.ended)
         self._ended += delay_commits(decisions.early)
 
+        answer_tag_checks(self._control, decisions.tag_checks)
         for call in decisions.reads:
             self._runners[call.route.queue].values.add_fields(call)
         for call in decisions.fetches[:1]:

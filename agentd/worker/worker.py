@@ -534,6 +534,8 @@ class Worker:
             self._committer.hold(decisions.holds)
         if decisions.starts:
             self._committer.count_starts(decisions.starts)
+        if decisions.tag_checks:
+            self._committer.check_tags(decisions.tag_checks)
         if decisions.early:
             self._committer.commit(delay_commits(decisions.early))
 

@@ -9,7 +9,6 @@ with several, such as a map over customers.
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from datetime import timedelta
-from itertools import chain
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -33,6 +32,8 @@ class PassedTag(NamedTuple):
     tag: Tag
     step: str
     is_certain: bool
+    gets_result: bool
+    """Whether it continues the tagged work alone, although a later step may have another value."""
 
 
 class _Source(NamedTuple):
@@ -70,7 +71,7 @@ def passed(
 
 def certain(passed_tags: Iterable[PassedTag]) -> list[tuple[Tag, str]]:
     """Return the steps that belong to a tag, as further receivers of it."""
-    return [(tag, step) for tag, step, is_certain in passed_tags if is_certain]
+    return [(one.tag, one.step) for one in passed_tags if one.is_certain]
 
 
 def _along_pipeline(
@@ -87,10 +88,11 @@ def _along_pipeline(
 
         if current:
             later_values = (value for value, last in last_child.items() if last >= index)
-            is_alone = all(value == current.value for value in chain(outer_values, later_values))
+            gets_result = current.has_result and outer_values <= {current.value}
+            is_certain = gets_result and all(value == current.value for value in later_values)
             for id_, step in children[index].items():
                 if not step.is_handler:
-                    yield PassedTag(current.tag, id_, current.has_result and is_alone)
+                    yield PassedTag(current.tag, id_, is_certain, gets_result)
 
             if all(source.value == current.value for source in held):
                 held.append(current)

@@ -25,6 +25,7 @@ from flowctl.model.calls.held_calls import LimitPlace
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.pointers import read_pointer
+from flowctl.model.calls.tag_requests import TagRule
 from flowctl.model.calls.tags import TagRow
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.calls.values import BYTES, JSON, NULL, Value
@@ -73,6 +74,16 @@ TRANSITIONS: dict[CallState, set[CallState]] = {
 }
 """The states that may follow each state."""
 _RUNNING = CallState.RUNNING  # to look up a member takes as long as a call of a function
+
+
+class TagCheck(Struct):
+    """Whether cancellations by tags keep a call from starting; only the database knows."""
+
+    rules: set[TagRule]
+    """Those whose tags the call has."""
+    is_requested: bool = False
+    is_answered: bool = False
+    refusal: Failure | None = None
 
 
 class ActiveCall(Struct):
@@ -152,6 +163,8 @@ class ActiveCall(Struct):
     """Its values, if they leave when they are yielded."""
     keyed_tags: Sequence[TagRow] = ()
     """If it has a key and is to be held: the tags that its run gets unless it is a repeat."""
+    tag_check: TagCheck | None = None
+    """Set if it has the tags of a cancellation, and its message does not decide."""
     unread: Sequence[StoredField] = ()
     """The fields of stored values that are being read for its admission."""
     collected: Collected = NONE_COLLECTED

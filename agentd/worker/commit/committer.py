@@ -23,7 +23,7 @@ from typing import Any
 
 from msgspec import structs
 
-from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall
+from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall, TagCheck
 from agentd.worker.call.joins import complete
 from agentd.worker.commit.approvals import store_approvals
 from agentd.worker.commit.commits import Commit, CommitterCallbacks, unrun_commits
@@ -43,6 +43,7 @@ from agentd.worker.commit.requests import CallRequest, Serving, serve
 from agentd.worker.commit.single_starts import record_starts, refuse_started, withdraw_starts
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
 from agentd.worker.commit.streams import QueueWatch, commit_values, end_stream, stream_commits
+from agentd.worker.commit.tag_checks import answer_tag_checks
 from agentd.worker.commit.timers import TimerThread
 from agentd.worker.commit.work_queue import Handler, WorkQueue
 from agentd.worker.intake.consumer import Consumer
@@ -134,6 +135,7 @@ class Committer:
             self._hold,
             self._held.set_unread,
             self._reserve_starts,
+            self._check_tags,
             self._record_starts,
             self._count_ready,
             self._record_running,
@@ -248,6 +250,10 @@ class Committer:
     def hold(self, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> None:
         """Store these calls in the database, and acknowledge them."""
         self._queue.add(self._hold, holds)
+
+    def check_tags(self, checks: Sequence[tuple[ActiveCall, TagCheck]]) -> None:
+        """Answer these checks, and pass their calls to the admission again."""
+        self._queue.add(self._check_tags, checks)
 
     def count_starts(self, calls: Sequence[ActiveCall]) -> None:
         """Record the starts of these calls, and run them."""
@@ -624,6 +630,10 @@ class Committer:
         if refused:
             self.commit(unrun_commits((), refused, self._control.clock.now()))
         self._callbacks.run(runnable)
+
+    def _check_tags(self, checks: list[tuple[ActiveCall, TagCheck]]) -> None:
+        answer_tag_checks(self._control, checks)
+        self._callbacks.run([call for call, _ in checks])
 
     def _record_starts(self, calls: list[ActiveCall]) -> None:
         now = self._control.clock.now()

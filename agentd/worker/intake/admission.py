@@ -20,7 +20,7 @@ from operator import attrgetter
 from msgspec import Struct
 
 from agentd.execution.worker_timeouts import current
-from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall, CallState
+from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall, CallState, TagCheck
 from agentd.worker.call.builtin_processors import BuiltinProcessors
 from agentd.worker.call.canvas_steps import bind
 from agentd.worker.call.joins import arrival, is_join
@@ -44,6 +44,7 @@ from flowctl.model.calls.due_times import seconds_left
 from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import RESULT_PLUG, Failure
+from flowctl.model.calls.tag_requests import WITHHELD
 from flowctl.model.calls.tags import TagRow, paths_checksum
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.calls.values import Value
@@ -73,6 +74,8 @@ class Action(Enum):
     SKIP = auto()
     LOOK_UP = auto()
     COUNT_START = auto()
+    CHECK_TAGS = auto()
+    """Only for `START_RULES`: the call stays first until its `tag_check` is answered."""
     GIVE_BACK = auto()
     """Only for `START_RULES`: another worker may run the call."""
     FETCH = auto()
@@ -83,6 +86,7 @@ class Action(Enum):
     """Only for `START_RULES`: the call waits for its socket's rate; other sockets' calls pass."""
 
 
+_STAYS_FIRST = (Action.WAIT, Action.COUNT_START, Action.CHECK_TAGS, Action.FETCH)
 Decision = CallEnd | Failure | Arrival | HeldCall | Action
 """What a rule decides.
 
@@ -297,6 +301,19 @@ def end_unscheduled(call: ActiveCall, admission: Admission) -> Decision | None:
     return admission.fail(Failure(type="cancelled", message=reason))
 
 
+def end_cancelled_by_tags(call: ActiveCall, admission: Admission) -> Decision | None:
+    """End a call that has the tags of a cancellation, if its run began before that."""
+    withheld = admission.cancellations.rules.withheld
+    if withheld and call.message.id in withheld and not call.message.cleans_up:
+        return WITHHELD if call.message.canvas else admission.fail(CANCELLED)
+
+    if (check := call.tag_check) is None:
+        return None
+    if not check.is_answered:
+        return Action.WAIT if check.is_requested else Action.CHECK_TAGS
+    return admission.fail(CANCELLED) if check.refusal is CANCELLED else check.refusal
+
+
 def check_input(call: ActiveCall, admission: Admission) -> Decision | None:
     """Bind and validate the input once, and answer a call that needs no executor."""
     if call.state is not _WAITING:
@@ -359,6 +376,7 @@ START_RULES: list[Rule] = [
     wait_for_priority,
     end_cancelled,
     end_unscheduled,
+    end_cancelled_by_tags,
     check_input,
     count_start,
 ]
@@ -375,6 +393,7 @@ class Decisions(Struct):
     holds: list[tuple[ActiveCall, HeldCall]] = []
     lookups: list[ActiveCall] = []
     starts: list[ActiveCall] = []
+    tag_checks: list[tuple[ActiveCall, TagCheck]] = []
     stale: list[ActiveCall] = []
     fetches: list[ActiveCall] = []
     """The first waiting call, if it needs its large values, and some behind it."""
@@ -424,6 +443,10 @@ class Decisions(Struct):
             case Action.COUNT_START:
                 call.move(CallState.COUNTING)
                 self.starts.append(call)
+            case Action.CHECK_TAGS:
+                assert call.tag_check
+                call.tag_check.is_requested = True
+                self.tag_checks.append((call, call.tag_check))
             case Action.GIVE_BACK:
                 self.stale.append(call)
             case Action.WAIT | Action.STAND_ASIDE | Action.FETCH:
@@ -653,7 +676,7 @@ class Admission:
                     decisions.add(call, decision)
                     # It stays first while it is counted, so that no other takes the free
                     # executor.
-                    is_dequeued = decision not in (Action.WAIT, Action.COUNT_START, Action.FETCH)
+                    is_dequeued = decision not in _STAYS_FIRST
                     break
             else:
                 is_dequeued = take(call)

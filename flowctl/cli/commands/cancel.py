@@ -82,8 +82,6 @@ def _cancel_tagged(
     session: Session, control: Control, tags: Selector, *, only_tagged: bool, yes: bool
 ) -> None:
     runs = tagged_cancellations.runs_to_request(control, tags)
-    if warning := tagged_cancellations.unread_warning(control, tags, runs):
-        print_message(session.flags, f"warning: {warning}")
     _confirm(session, control, runs, only_tagged=only_tagged, yes=yes)
 
     # Before the request is stored, which a refusal must not leave behind.

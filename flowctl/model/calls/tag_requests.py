@@ -1,4 +1,4 @@
-"""Requests to cancel or delete all work with some tags that was sent before a time.
+"""Requests to cancel or delete all work with some tags in the runs that began before a time.
 
 The scheduler applies a `TagRequest` to the runs whose tags are on record. Only a worker sees the
 tags of other messages, so a cancellation also becomes a `TagRule`. That is a key of the table
@@ -16,11 +16,20 @@ from msgspec import Struct
 
 from flowctl.base.real_datetime import EPOCH
 from flowctl.errors import InvalidInput
+from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.tag_spellings import spellings
 from flowctl.model.calls.tags import Selector, split_term
-from flowctl.model.ids import in_network
+from flowctl.model.ids import in_network, new_id
 
 RULE_PREFIX = "tagged/"
+WITHHELD_PREFIX = "withheld/"
+"""Begins the key of a call that is tagged work, but whose cancellation would end other work."""
+WITHHELD = Failure(
+    type="withheld",
+    message="the work with its tag is cancelled, but other steps would have ended with this one;"
+    " an item ends alone in a map with omit_cancelled=True",
+)
+"""The failure of such a step; the other steps continue as after any failure."""
 _MICROSECOND = timedelta(microseconds=1)
 
 
@@ -58,7 +67,7 @@ class TagRequest(Struct, frozen=True, kw_only=True):
 
 
 class TagRule(NamedTuple):
-    """Cancels the calls that were sent before a time, and have all of some tags."""
+    """Cancels the calls that have all of some tags, in the runs that began before a time."""
 
     network: str
     """Empty in a worker, which knows only the rules of its network."""
@@ -66,6 +75,24 @@ class TagRule(NamedTuple):
     digests: frozenset[str]
     is_forced: bool
     spared_run: str
+
+    def terms(self, tags: Iterable[tuple[str, str]]) -> Selector:
+        """Return the selector of the rule, given the names and values of tags that match it."""
+        forms = {(alias, value) for name, value in tags for alias in (name, "")}
+        matching = sorted(form for form in forms if digest(*form) in self.digests)
+        return tuple(f"{name}={value}" if name else value for name, value in matching)
+
+    def request(self, network: str, tags: Iterable[tuple[str, str]]) -> TagRequest:
+        """Return a request that has this rule; `tags` are as for `terms`."""
+        return TagRequest(
+            id=new_id(),
+            network=network,
+            action=TagAction.CANCEL,
+            selector=self.terms(tags),
+            is_forced=self.is_forced,
+            spared_run=self.spared_run,
+            at=self.at,
+        )
 
     def key(self) -> str:
         """Return the key for the table `dropped`."""

@@ -769,8 +769,9 @@ class App:
         A run whose first call has the tags is cancelled as a whole. In other runs, only the tagged
         calls and what follows from them are cancelled, unless `force` is set.
 
-        The request is stored, and applies to all work that was sent before it. In a task, it takes
-        effect when the task succeeds, spares the run of the task, and has no result.
+        The request is stored, and applies to all runs that were sent before it, also to steps that
+        get the tags later. In a task, it takes effect when the task succeeds, spares the run of the
+        task, and has no result.
 
         Raises:
             Refused: other work of a run would end too. That run continues; the rest is cancelled.

@@ -10,7 +10,7 @@ from functools import partial
 from math import inf
 
 from flowctl.base.clock import SystemClock
-from flowctl.errors import FlowError, NotFound, TimedOut
+from flowctl.errors import FlowError, NotFound, StateDenied, TimedOut
 from flowctl.model.addresses import network_of
 from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.calls import Call
@@ -53,6 +53,19 @@ def await_unconfirmed(control: Control, requested: Sequence[Request], until: flo
             waiting.until(partial(look, is_late=is_late), SystemClock(), timeout=seconds)
             break
     return silent
+
+
+def await_network(control: Control, network: str, timeout: float) -> None:
+    """Wait until the workers of a network know all cancellations, for at most `timeout` seconds."""
+    reports = control.store.worker_reports
+    position = control.store.traffic.cancels.last_cancellation()
+
+    def look() -> ConditionState:
+        confirmed = reports.confirmed_positions([Recipient(network)])
+        return ConditionState(min(confirmed.values()) >= position, "")
+
+    with suppress(TimedOut, StateDenied):  # a caller does not see the workers
+        waiting.until(look, SystemClock(), timeout=timeout)
 
 
 def _has_ended(control: Control, requested: Request) -> bool:

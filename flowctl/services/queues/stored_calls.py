@@ -42,11 +42,6 @@ def due_times(control: Control, ids: Iterable[str]) -> dict[str, datetime]:
     return {}
 
 
-def queues_with_untagged_runs(control: Control, queues: Iterable[QueueName]) -> set[QueueName]:
-    """Return those of these queues for which a call is delayed whose run has no tag on record."""
-    return control.store.timers.with_untagged_runs(queues)
-
-
 def count_delayed(control: Control, queues: Iterable[QueueName]) -> dict[QueueName, int]:
     """Return the number of timers of each of these queues that has any."""
     return control.store.timers.counts(queues)

@@ -110,7 +110,8 @@ class RequestPasses:
         for index, portion in enumerate(tags.portions(matches)):
             if index:
                 yield
-            sent = requests.first_sends(portion, request.selector)
+            sent = {str(match.run_id): match.at for match in portion}
+            sent |= requests.run_starts(list(sent))
             earlier = [match for match in portion if sent[match.run_id] < request.at]
             if request.action is TagAction.CANCEL:
                 ids = [match.run_id for match in earlier if match.run_id not in own_spared]

@@ -7,15 +7,13 @@ rules.
 """
 
 import logging
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from contextlib import suppress
 
 from msgspec import Struct
 
-from flowctl.base.clock import within
 from flowctl.base.text.formatting import first_of, plural
-from flowctl.errors import Denied, NotFound, Refused, StateDenied, Unavailable
-from flowctl.model.addresses import queue_of
+from flowctl.errors import NotFound, Refused, StateDenied
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.cancellation_keys import Cancellable
@@ -26,9 +24,9 @@ from flowctl.model.calls.tags import Selector
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.control import Control
+from flowctl.services.object_names import scope
 lazy from flowctl.planning import tagged_calls
-lazy from flowctl.services.calls import calls, cancellations, failed_calls
-lazy from flowctl.services.queues import backlog, stored_calls
+lazy from flowctl.services.calls import calls, cancellations, confirmations, failed_calls
 lazy from flowctl.services.records import call_descent, call_selectors, send_warnings, tags
 lazy from flowctl.services.runs import (
     later_steps,
@@ -41,7 +39,6 @@ lazy from flowctl.services.runs import (
 
 log = logging.getLogger("flowctl")
 
-_BROKER_TIMEOUT = 2.0
 _NOTHING_CANCELLED = "nothing was cancelled: "
 
 
@@ -63,8 +60,6 @@ class OpenRun(Struct, frozen=True, kw_only=True):
     """Other work that ends with the run, such as `order=11` if the selector is `order=12`."""
     other_receivers: frozenset[str]
     """The calls that received other values of the tags."""
-    undecided_steps: frozenset[str]
-    """The open steps after tagged ones that do not count as tagged; see `later_steps.py`."""
 
     @property
     def has_others_in_tagged(self) -> bool:
@@ -112,16 +107,13 @@ def cancel_own_work(
     # First, so that the result has the runs that a worker then ends by the request.
     with suppress(NotFound, NothingToCancel):
         runs = open_runs(control, selector)
-    if warning := unread_warning(control, selector, runs):
-        log.warning("%s", warning)
-
     spared = {} if force else _with_other_work(control, runs)
-    if not force and (warning := later_steps_warning(run for run in runs if run.id not in spared)):
-        log.warning("%s", warning)
 
     with tag_requests.stored(control, TagAction.CANCEL, selector, force=force, spared=spared):
         requested, refusals = _request_each(control, runs, spared, force=force)
         silent = cancellations.await_workers(control, requested) if requested else ()
+        if not requested:  # a step may get the tags at any moment
+            confirmations.await_network(control, scope(control), cancellations.CONFIRM_TIMEOUT)
         outcomes = _in_time(control, run_cancellations.run_outcomes(control, requested, silent))
         if refusals:
             message = first_of([refusal.message for refusal in refusals])
@@ -139,21 +131,29 @@ def cancel_stored(
     cancelled = control.store.traffic.cancels.find_cancelled(whole)
 
     left = [run for run in runs if run.id not in cancelled]
-    to_spare = {} if request.is_forced else _with_other_work(control, left)
-    if to_spare:
-        control.store.traffic.tag_requests.spare(request, to_spare)
+    refused = {} if request.is_forced else _with_other_work(control, left)
+    # No program learns of a refusal here, so the tagged work must not continue.
+    mixed = (run for run in left if run.id in refused)
+    if withheld := {id_ for run in mixed for id_ in _separable_calls(control, run)}:
+        control.store.traffic.tag_requests.withhold(withheld)
 
-    requested, refusals = _request_each(control, left, to_spare, force=request.is_forced)
+    requested, refusals = _request_each(control, left, refused, force=request.is_forced)
     cancellations.cancel_late_waits(control, requested)
     # Also those cancelled earlier: their program may have ended, or lack the right.
     removed_failures.cancel_in_runs(control, [run.id for run in runs])
 
     for refusal in refusals:
-        log.warning("a cancellation by tags is incomplete: %s", refusal.message)
+        log.warning("a cancellation by tags stops only the tagged calls: %s", refusal.message)
 
-    continuing = [] if request.is_forced else [run for run in left if run.id not in to_spare]
-    if warning := later_steps_warning(continuing):
-        log.warning("a cancellation by tags is incomplete: %s", warning)
+
+def _separable_calls(control: Control, run: OpenRun) -> frozenset[str]:
+    """Return the tagged calls that may still run; none if they include the work of others."""
+    if run.tagged is None or run.has_others_in_tagged:
+        return frozenset()
+
+    finished = {call.id for call in run.calls if call.status is CallStatus.FINISHED}
+    sent = control.store.traffic.runs.unrecorded(run.id)
+    return (run.tagged - finished) | {call.id for call in sent if call.parent in run.tagged}
 
 
 def _with_other_work(control: Control, runs: Sequence[OpenRun]) -> dict[str, Refused]:
@@ -191,15 +191,15 @@ def _continuing(run: OpenRun, refusal: Refused) -> Refused:
 
 
 def runs_to_request(control: Control, selector: Selector) -> list[OpenRun]:
-    """Return the `open_runs`; if there is none, the error also names calls with unknown tags."""
+    """Return the `open_runs`; if there is none, the error names tasks that may get the tags."""
     try:
         return open_runs(control, selector)
     except (NotFound, NothingToCancel) as error:
-        if tasks := _tasks_with_unread_calls(control, selector, ()):
+        if sockets := queued_item_tags.tagging_sockets(control, selector):
+            tasks = first_of(sorted(socket.name for socket in sockets))
             advice = (
-                f"waiting calls of {tasks} are not cancelled, because their tags are still unknown:"
-                " cancel again when a worker has received them, or use `App.cancel_runs`, which"
-                " also applies to such calls"
+                f"calls of {tasks} that get the tag later are not cancelled: cancel again then,"
+                " or use `App.cancel_runs`, which also applies to such calls"
             )
             error.remedy = "; ".join(filter(None, [error.remedy, advice]))
         raise
@@ -325,43 +325,6 @@ def _without_ended(control: Control, run_ids: Sequence[RunId]) -> list[RunId]:
     ]
 
 
-def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]) -> str:
-    """Return a warning of waiting calls whose inputs may have the tags; empty if none waits."""
-    if tasks := _tasks_with_unread_calls(control, selector, runs):
-        return (
-            f"waiting calls of {tasks} whose tags are still unknown are cancelled when a "
-            "worker receives them; a step of a composition may start first"
-        )
-    return ""
-
-
-def _tasks_with_unread_calls(control: Control, selector: Selector, runs: Sequence[OpenRun]) -> str:
-    tagging = queued_item_tags.tagging_sockets(control, selector)
-    sockets = {socket.queue: socket.name for socket in tagging}
-    with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
-        unread = stored_calls.queues_with_untagged_runs(control, sockets)
-        ready = {
-            queue: depth.ready for queue, depth in backlog.due_depths(control, sockets).items()
-        }
-        if any(ready.values()) and sum(ready.values()) > _count_known(control, runs, sockets):
-            unread |= {queue for queue, count in ready.items() if count}
-        if unread:
-            return first_of(sorted(sockets[queue] for queue in unread))
-    return ""
-
-
-def _count_known(control: Control, runs: Sequence[OpenRun], queues: Container[str]) -> int:
-    """Count the calls of these runs that are ready in the queues, and whose tags are on record."""
-    ids: set[str] = {run.id for run in runs if not run.calls}
-    for run in (run for run in runs if run.calls):
-        known = {call_id for _, call_id in control.store.tags.receivers(run.id)}
-        waiting = {call.id: call.queue for call in control.store.traffic.runs.unrecorded(run.id)}
-        queued = (call for call in run.calls if call.status is CallStatus.QUEUED)
-        waiting |= {call.id: queue_of(call.network, call.socket) for call in queued}
-        ids |= {id_ for id_, queue in waiting.items() if queue in queues and id_ in known}
-    return len(ids - stored_calls.due_times(control, ids).keys())
-
-
 def _combined(first: OpenRun, second: OpenRun) -> OpenRun:
     """Merge two results for one run, in which two matching runs continue."""
     tagged = None if first.tagged is None or second.tagged is None else first.tagged | second.tagged
@@ -371,7 +334,6 @@ def _combined(first: OpenRun, second: OpenRun) -> OpenRun:
         tagged=tagged,
         others=[*first.others, *second.others],
         other_receivers=first.other_receivers | second.other_receivers,
-        undecided_steps=first.undecided_steps | second.undecided_steps,
     )
 
 
@@ -400,10 +362,8 @@ def _open_runs_from(
     keyed_in_run = {term: with_key & ids for term, ids in keyed_calls.items()}
     tagged = call_descent.find_tagged(control, traced, receivers, keyed_in_run)
 
-    later = later_steps.LaterSteps()
     if tagged is not None and run_id not in tagged:
-        later = later_steps.find(control, traced, receivers, keyed_in_run, tagged)
-        tagged |= later.own
+        tagged |= later_steps.find(control, traced, receivers, keyed_in_run, tagged)
 
     others = tagged_calls.other_tags({tag for tag, _ in receivers}, tuple(keyed_calls))
     other_receivers = tagged_calls.other_receivers(receivers, tuple(keyed_calls))
@@ -419,20 +379,9 @@ def _open_runs_from(
             tagged=tagged,
             others=others,
             other_receivers=other_receivers,
-            undecided_steps=later.undecided,
         )
         for id_, run_calls in open_calls.items()
     ]
-
-
-def later_steps_warning(runs: Iterable[OpenRun]) -> str:
-    """Return a warning of the `undecided_steps`, which a cancellation of tagged calls leaves."""
-    if not (ids := [run.id for run in runs if run.undecided_steps]):
-        return ""
-    return (
-        f"steps after a tagged one continue in {plural(len(ids), 'run')}, because they may also "
-        f"serve other work: {first_of(ids)}; to end them, cancel the whole run"
-    )
 
 
 def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]:
@@ -446,12 +395,8 @@ def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]
     refuse_tagged(control, runs)
     requested = [_request_tagged_of(control, run, runs) for run in runs]
     effective = [outcome for outcome in requested if _has_effect(outcome)]
-
-    warning = later_steps_warning(runs)
     if not effective:
-        raise Refused("nothing to cancel: the calls with this tag ended already", remedy=warning)
-    if warning:
-        send_warnings.warn(warning)
+        raise Refused("nothing to cancel: the calls with this tag ended already")
     return effective
 
 

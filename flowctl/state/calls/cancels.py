@@ -13,7 +13,8 @@ A cancellation is a row of the table `dropped`. Workers read the rows in the ord
 - `returning/ID` (`with_returning_steps`) only marks a run (`returning_steps.py`).
 - `call/ID` (`alone`) cancels one call.
 - `spared/ID` lets its running attempt finish, unless `not-spared/ID` exists too.
-- `tagged/...` (`TagRule`) cancels the earlier calls with some tags, when a worker receives them.
+- `tagged/...` (`TagRule`) cancels the calls of earlier runs with some tags, before they start.
+- `withheld/ID` lets a tagged step fail at its start, if other work would end with its cancellation.
 - With a prefix such as `shop:` (`in_network`), a key applies only to that network.
 
 `find_cancelled` alone decides what these keys mean for a call (`dropped.py`).

@@ -1,7 +1,6 @@
 """The table `tag_request`, and the queries that decide when a request is complete.
 
-`model/calls/tag_requests.py` explains the requests and their rules. `send_times.py` tells which
-work was sent before a request.
+`model/calls/tag_requests.py` explains the requests and their rules.
 """
 
 from collections.abc import Collection, Sequence
@@ -11,18 +10,27 @@ from peewee import SQL, fn
 
 from flowctl.model.addresses import QueueName, name_in_prefix, queue_prefix
 from flowctl.model.calls.messages import Message
-from flowctl.model.calls.tag_requests import TagAction, TagRequest, TagRule, rules_in, spared_runs
-from flowctl.model.calls.tags import Match, Selector
+from flowctl.model.calls.tag_requests import (
+    WITHHELD_PREFIX,
+    TagAction,
+    TagRequest,
+    TagRule,
+    rules_in,
+    spared_runs,
+)
 from flowctl.model.networks.flow import Socket
-from flowctl.state.db.bulk_sql import insert_new
+from flowctl.state.db.bulk_sql import insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
-from flowctl.state.db.fields import encode, micros
-from flowctl.state.db.rows import bump_revision, delete, load, select, update
+from flowctl.state.db.fields import encode, micros, moment
+from flowctl.state.db.rows import among, bump_revision, delete, load, select, update
 from flowctl.state.db.traffic_tables import CallRow, RunTagRow, TagRequestRow, TimerRow
-lazy from flowctl.state.calls import dropped, send_times
+lazy from flowctl.state.calls import dropped
 lazy from flowctl.state.networks import name_changes
 
 _COLUMNS = ("id", "network", "action", "selector", "is_forced", "spared_run", "at", "passes")
+_SENT_AT = "COALESCE(sent_at, received_at, started_at)"
+_FIRST_CALL = f"SELECT id, {_SENT_AT} FROM call WHERE id = {{0}}"
+_ANY_CALL = f"SELECT {{0}}, (SELECT MIN({_SENT_AT}) FROM call WHERE run_id = {{0}})"
 
 
 class TagRequests(Repository):
@@ -46,10 +54,10 @@ class TagRequests(Repository):
         dropped.add_rules(self.database, [*exceptions, *(one.rule for one in cancellations)])
 
     @idempotent_writing
-    def spare(self, request: TagRequest, run_ids: Collection[str]) -> None:
-        """Let a cancellation leave these runs alone from now on."""
+    def withhold(self, call_ids: Collection[str]) -> None:
+        """Keep calls from starting, without a cancellation of the compositions around them."""
         bump_revision(self.database)
-        dropped.add_rules(self.database, map(request.exception_for, run_ids))
+        dropped.drop(self.database, [WITHHELD_PREFIX + id_ for id_ in sorted(call_ids)])
 
     @reading
     def spared_runs(self) -> set[tuple[datetime, str]]:
@@ -106,9 +114,22 @@ class TagRequests(Repository):
         return bool(select(self.database, [row.id], *where, limit=1))
 
     @reading
-    def first_sends(self, matches: Sequence[Match], selector: Selector) -> dict[str, datetime]:
-        """Return since when each of these runs has work that matches a selector."""
-        return send_times.first_sends(self.database, matches, selector)
+    def run_starts(self, run_ids: Collection[str]) -> dict[str, datetime]:
+        """Return when these runs were sent, as far as that is stored.
+
+        The time of a tag may be later: when a worker has read the tag, or the end of a delay.
+        """
+        database = self.database
+        rows = look_up(database, _FIRST_CALL, [(id_,) for id_ in run_ids])
+        starts = {id_: moment(at) for id_, at in rows if at}
+
+        is_delayed = among(database, TimerRow.message_id, {*run_ids} - starts.keys())
+        for (message,) in select(database, [TimerRow.message], is_delayed):
+            if message.sent_at:
+                starts[message.id] = message.sent_at
+
+        rows = look_up(database, _ANY_CALL, [(id_,) for id_ in run_ids if id_ not in starts])
+        return starts | {id_: moment(at) for id_, at in rows if at}
 
 
 def with_present_networks(database: Database, keys: Sequence[str]) -> list[str]:

@@ -128,13 +128,6 @@ class Timers(Repository):
         return by_queue
 
     @reading
-    def with_untagged_runs(self, queues: Iterable[QueueName]) -> set[QueueName]:
-        """Return those of these queues that have a timer whose run has no tag on record."""
-        query = """SELECT queue FROM timer WHERE queue = {0}
-        AND (SELECT 1 FROM run_tag WHERE run_id = timer.run_id LIMIT 1) IS NULL LIMIT 1"""
-        return {queue for (queue,) in look_up(self.database, query, [(name,) for name in queues])}
-
-    @reading
     def due_times(self, ids: Iterable[str]) -> dict[str, datetime]:
         """Return the due times of those of these calls that have a timer outside of the trash."""
         # The sum keeps the planner from using the index of all timers outside of the trash.

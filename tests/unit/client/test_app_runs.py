@@ -70,17 +70,6 @@ def test_nothing_to_cancel_is_no_error(flow: LocalFlow) -> None:
     assert asyncio.run(app.acancel_runs(B)) == []
 
 
-def test_the_delayed_calls_of_others_cause_no_warning(
-    flow: LocalFlow, caplog: pytest.LogCaptureFixture
-) -> None:
-    own, _ = (notify.options(delay="1h").send(tenant) for tenant in "ba")
-    assert app.cancel_runs(B) == [own.id]
-    assert "still unknown" not in caplog.text
-    flow._control.store._database.execute("DELETE FROM run_tag")  # as for a restricted sender
-    app.cancel_runs(B)
-    assert "waiting calls of tasks.notify whose tags are still unknown" in caplog.text
-
-
 @on_sqlite
 def test_a_run_that_finishes_first_is_not_reported_as_cancelled(
     flow: LocalFlow, monkeypatch: pytest.MonkeyPatch
@@ -199,13 +188,10 @@ def test_a_delayed_call_is_found_by_its_input(flow: LocalFlow, plan: str) -> Non
 
 
 @on_sqlite
-def test_an_item_that_no_worker_has_received_is_found(
-    flow: LocalFlow, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_an_item_that_no_worker_has_received_is_found(flow: LocalFlow) -> None:
     flow.pause()
     month = (notify.map(TENANTS, omit_cancelled=True) | summarize).send()
     assert app.cancel_runs(B) == [month.id]
-    assert "still unknown" not in caplog.text
     flow.resume()
     assert month.result() == "a,c"
 

@@ -1,21 +1,16 @@
 """The tag of a step passes to the later steps of its pipeline, and never to the work of others."""
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from datetime import timedelta
 from typing import Any
 
 import pytest
 from msgspec import structs
-from starlette.testclient import TestClient
 
 from flowctl import LocalFlow, parallel
-from flowctl.api.access import Limits
-from flowctl.api.application import application
-from flowctl.model.cluster.access import Role
+from flowctl.errors import Refused
 from flowctl.planning import passed_tags
-from flowctl.services.access import tokens
-from flowctl.services.calls.known_access import KnownAccess
-from flowctl.services.records import send_warnings
 from tests.apps.billing_app import (
     BROKEN,
     DONE,
@@ -37,7 +32,6 @@ __all__ = ["flow"]
 pytestmark = pytest.mark.slow
 
 CARD = f"card of {GONE}"
-WARNING = "steps after a tagged one continue"
 delayed = charge.options(delay="1h")
 
 
@@ -69,36 +63,37 @@ CANCELLED: dict[str, tuple[Callable[[], Any], list[str]]] = {
     "after another tenant": (lambda: notify.s("b") | order(GONE), []),
     "item": (lambda: orders([GONE, "b"], omit_cancelled=True) | summarize, ["card of b"]),
     "after a map": (lambda: notify.map([GONE, "b"]) | delayed.s("report"), ["report"]),
-}
-"""Compositions whose tagged step has finished, with what runs after the cancellation."""
-
-UNDECIDED: dict[str, tuple[Callable[[], Any], list[str]]] = {
-    "before another tenant": (lambda: order(GONE) | notify.s("b"), [CARD, "b"]),
-    "beside another tenant": (lambda: orders([GONE, "b"]), [CARD, "card of b"]),
     "after one branch": (
         lambda: parallel(notify.s(GONE), charge.s("a")) | delayed.s("report"),
         ["report"],
     ),
-    "tag from a result": (lambda: notify.s(GONE, "b") | delayed | notify, ["b", "b"]),
+    "before a tag from a result": (lambda: notify.s(GONE, "b") | delayed | notify, []),
+    "another tag from a result": (lambda: notify.s(GONE, "b") | notify.options(delay="1h"), ["b"]),
 }
+"""Compositions whose tagged step has finished, with what runs after the cancellation."""
+
+SHARED: dict[str, tuple[Callable[[], Any], list[str]]] = {
+    "before another tenant": (lambda: order(GONE) | notify.s("b"), [CARD, "b"]),
+    "beside another tenant": (lambda: orders([GONE, "b"]), [CARD, "card of b"]),
+}
+"""Compositions in which other work would end with the later steps, so that all of it runs."""
 
 
 @on_sqlite
-@pytest.mark.parametrize("shape", [*CANCELLED, *UNDECIDED])
-def test_later_steps_are_cancelled_or_warned_of(
-    flow: LocalFlow, shape: str, caplog: pytest.LogCaptureFixture
-) -> None:
-    plan, expected = (CANCELLED | UNDECIDED)[shape]
+@pytest.mark.parametrize("shape", [*CANCELLED, *SHARED])
+def test_later_steps_are_cancelled_or_refused(flow: LocalFlow, shape: str) -> None:
+    plan, expected = (CANCELLED | SHARED)[shape]
     handle = plan().send()
     order("other").send()
     DONE.clear()
 
-    app.cancel_runs(TAG)
+    is_refused = pytest.raises(Refused, match=f"run {handle.id} continues")
+    with is_refused if shape in SHARED else nullcontext():
+        app.cancel_runs(TAG)
     for _ in range(2):
         end_delays(flow)
 
     assert sorted(DONE) == sorted([*expected, "card of other"])
-    assert (WARNING in caplog.text and handle.id in caplog.text) is (shape in UNDECIDED)
 
 
 @on_sqlite
@@ -110,36 +105,6 @@ def test_the_steps_inside_the_work_of_another_tenant_stay(flow: LocalFlow) -> No
     app.cancel_runs(TAG)
     end_delays(flow)
     assert DONE == [GONE, CARD]
-
-
-@on_sqlite
-def test_the_shell_names_the_steps_that_continue(flow: LocalFlow) -> None:
-    words = ["cancel", "--tag", f"tenant={GONE}", "--only-tagged", "-y"]
-    shared = (order(GONE) | notify.s("b")).send()
-    code, text = run_command(flow._control, words)
-    assert (bool(code), WARNING in text, shared.id in text) == (True, True, True)
-
-    order(GONE).send()
-    warnings: list[str] = []
-    with send_warnings.shown_by(warnings.append):
-        assert run_command(flow._control, words)[0] == 0
-    assert [shared.id in warning for warning in warnings] == [True]
-
-    end_delays(flow)
-    assert DONE == [GONE, GONE, CARD, "b"]
-
-
-@on_sqlite
-def test_http_names_the_steps_that_continue(flow: LocalFlow) -> None:
-    shared = (order(GONE) | notify.s("b")).send()
-    own = order(GONE).send()
-    _, secret = tokens.add(flow._control.for_user("cli"), "web", Role.OPERATOR, ["tenants"])
-    server = application(flow._session, Limits(), KnownAccess())[0]
-    client = TestClient(server, headers={"Authorization": f"Bearer {secret}"})
-
-    response = client.delete(f"/v1/runs?tag=tenant={GONE}&only_tagged=true")
-    assert [run["run_id"] for run in response.json()["items"]] == [own.id]
-    assert shared.id in response.headers["Flowctl-Warning"]
 
 
 @pytest.mark.parametrize("has_finished", [False, True])

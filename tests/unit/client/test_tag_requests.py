@@ -1,4 +1,4 @@
-"""A cancellation or deletion by tags applies to all work that was sent before it, also from a task."""
+"""A cancellation or deletion by tags applies to all runs that were sent before it, also from a task."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -168,7 +168,11 @@ def test_the_request_of_a_task_ends_no_other_work(flow: LocalFlow) -> None:
     PLANS["act"] = cancel_and_continue
     own = run_plan.options(tags=TAG).send("act")
     end_delays(flow)
-    assert (strict.result(), lenient.result(), own.result()) == (f"a,{GONE}", "b", "after")
+    assert (lenient.result(), own.result()) == ("b", "after")
+
+    with pytest.raises(CallFailed, match="withheld"):
+        strict.result()
+    assert sorted(DONE) == ["a", "after", "b"]
 
 
 @on_sqlite
@@ -232,7 +236,7 @@ def test_a_repair_after_a_cancellation_runs(
     assert (DONE, earlier.status) == ([GONE], "cancelled")
 
 
-def test_a_step_counts_as_sent_with_its_composition(flow: LocalFlow) -> None:
+def test_a_step_counts_as_sent_with_its_run(flow: LocalFlow) -> None:
     def plan(tenant: str) -> Any:
         return charge.options(delay="1h").s("first") | notify.s(tenant)
 
@@ -240,13 +244,14 @@ def test_a_step_counts_as_sent_with_its_composition(flow: LocalFlow) -> None:
         plan(tenant).send()
     PLANS["later"] = lambda: plan(GONE)
     with paused(flow):
-        later = run_plan.send("later")
+        run_plan.send("later")
         assert len(app.cancel_runs(TAG)) == 1
         app.delete_calls(TAG)
+        later = run_plan.send("later")
     RequestPasses(flow._control, 0).run_all()
 
     end_delays(flow)
-    assert sorted(DONE) == sorted(["first"] * 3 + ["other", GONE])
+    assert sorted(DONE) == sorted(["first"] * 4 + ["other", GONE])
     assert later.result() == GONE
     steps = flow._control.store.traffic.calls.of_runs([run.id for run in app.list_runs(TAG)])
     assert [call.run_id for call in steps if call.socket.endswith("notify")] == [later.id]
@@ -328,18 +333,14 @@ def test_a_stored_request_finds_a_queued_call_by_its_key(flow: LocalFlow) -> Non
 
 
 @on_sqlite
-@pytest.mark.parametrize("is_task", [False, True])
-def test_a_refused_run_continues_and_is_not_erased(flow: LocalFlow, is_task: bool) -> None:
+def test_a_refused_run_continues_and_is_not_erased(flow: LocalFlow) -> None:
     PLANS["both"] = lambda: [notify.options(delay="1h").send(name).id for name in (GONE, "other")]
     mixed = run_plan.options(tags=TAG).send("both")
     notify.options(delay="1h").send(GONE)
 
-    if is_task:
-        in_task(remove_tenant).result()
-    else:
-        with pytest.raises(Refused, match=f"run {mixed.id} continues"):
-            app.cancel_runs(TAG)
-        in_task(erase)
+    with pytest.raises(Refused, match=f"run {mixed.id} continues"):
+        app.cancel_runs(TAG)
+    in_task(erase)
     flow.advance("1m")
     end_delays(flow)
     assert sorted(DONE) == sorted([GONE, "other"])
@@ -359,7 +360,7 @@ def test_a_cancellation_that_fails_stores_nothing(flow: LocalFlow) -> None:
     for tenant in (GONE, "b", "other"):
         notify.options(delay="1h").send(tenant)
     code, text = run_command(control, [*words, "-y"])
-    assert (code, "waiting calls of tasks.notify are not cancelled" in text) == (4, True)
+    assert (code, "that get the tag later are not cancelled" in text) == (4, True)
     with pytest.raises(NotFound) as raised:
         tagged_cancellations.cancel(control, (f"tenant={GONE}",))
     assert "App.cancel_runs" in raised.value.remedy
@@ -370,8 +371,7 @@ def test_a_cancellation_that_fails_stores_nothing(flow: LocalFlow) -> None:
     assert control.store.traffic.tag_requests.rules("tenants") == []
 
     # With a run on record, the request also applies to the call whose tags are unknown.
-    code, text = run_command(control, ["cancel", "--tag", "tenant=b", "-y"])
-    assert (code, "whose tags are still unknown are cancelled" in text) == (0, True)
+    assert run_command(control, ["cancel", "--tag", "tenant=b", "-y"])[0] == 0
     assert app.cancel_runs(TAG) == []
     end_delays(flow)
     assert DONE == ["other"]
@@ -433,7 +433,8 @@ def test_a_step_after_a_returned_composition_is_not_cancelled(flow: LocalFlow) -
 @on_sqlite
 def test_a_finished_step_does_not_end_the_steps_after_it(flow: LocalFlow) -> None:
     (notify.s(GONE) | charge.options(delay="1h").s("next") | notify.s("other")).send()
-    app.cancel_runs(TAG)
+    with pytest.raises(Refused, match="1 other step would end"):
+        app.cancel_runs(TAG)
     end_delays(flow)
     assert DONE == [GONE, "next", "other"]
 
