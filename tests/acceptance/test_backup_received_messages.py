@@ -35,18 +35,14 @@ def net(request: pytest.FixtureRequest, virtual_host: None) -> Iterator[Stage]:
         made = Stage(cluster, control, "held")
         sockets = {"step": {"task": "step", "batch": {"size": 2, "wait": "5m"}}}
         made.apply({"slow": made.code_processor(STEPS) | {"sockets": sockets}})
+        made.send("slow.step", [1])
         yield made
 
 
 @pytest.fixture(autouse=True)
-def held(net: Stage, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """A new message for each test: one that was often returned would start without its batch."""
+def held(net: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backups, "QUIET_PERIOD", 0.0)
-    net.send("slow.step", [1])
     resume(net)
-    yield
-    pause(net)
-    net.command("queue", "purge", "slow.step", "--for-good", "-y")
 
 
 def pause(net: Stage) -> None:
@@ -55,6 +51,8 @@ def pause(net: Stage) -> None:
 
 
 def resume(net: Stage) -> None:
+    # Published again, because a redelivered call would not wait for its batch.
+    net.control.broker.move(QUEUE, QUEUE)
     net.command("start", "slow")
     until(lambda: net.ready("slow.step") == 0, "the worker holds the message")
 
