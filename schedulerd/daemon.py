@@ -346,8 +346,7 @@ class Daemon:
 
     def _publish_unsent(self, tasks: LeaderTasks) -> int:
         age = self._policy.sweep_after
-        with tasks.queues.locks.outbox:
-            return outbox.sweep(self._control, tasks.flow_cache, self.leadership.now(), age)
+        return outbox.sweep(self._control, tasks.flow_cache, self.leadership.now(), age)
 
     def _reset_unattended(self, _tasks: LeaderTasks) -> int:
         return self._control.store.traffic.owners.reset_unattended()
@@ -376,9 +375,8 @@ class Daemon:
         def fire(leader: LeaderTasks) -> int:
             nonlocal pause
             count = leader.cancelled_timers.run(leader.flow_cache.fresh().revision)
-            with leader.queues.locks.timers:
-                until_due = leader.timers.run()
-                pause = min(until_due, 0.0 if leader.decided_calls.run() else TIMERS_INTERVAL)
+            until_due = leader.timers.run()
+            pause = min(until_due, 0.0 if leader.decided_calls.run() else TIMERS_INTERVAL)
             return count
 
         self._act(TIMERS, fire)

@@ -125,7 +125,8 @@ def _queues(assignment: Assignment) -> frozenset[QueueName]:
     parts = {
         priority_queue(q, priority) for q in whole for priority in assignment.priorities.get(q, ())
     }
-    return frozenset(whole | parts)
+    successors = {queue for part in whole | parts for queue in assignment.successors.get(part, ())}
+    return frozenset(whole | parts | successors)
 
 
 def as_idle(beat: WorkerBeat, state: DeploymentState) -> WorkerBeat:

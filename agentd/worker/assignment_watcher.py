@@ -249,10 +249,7 @@ class AssignmentWatcher:
 
     def _provide(self, specs: Sequence[QueueSpec]) -> None:
         if other := provide_queues(self._control, specs):
-            log.warning(
-                "%s; the worker keeps its present queues until the scheduler replaces this one",
-                other,
-            )
+            log.info("%s; the scheduler applies the new limits", other)
 
     def confirm(self, position: int) -> None:
         """Confirm at the next tick that this worker starts no call cancelled up to a position."""

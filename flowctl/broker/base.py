@@ -230,8 +230,8 @@ class Broker(Protocol):
         """
         ...
 
-    def set_max_length(self, queue: QueueName, max_length: int) -> None:
-        """Change the limit of a queue in place, if the broker can; `declare` shows the result."""
+    def set_limits(self, spec: QueueSpec) -> None:
+        """Change the limits of a queue in place, if the broker can; `declare` shows the result."""
         ...
 
     def publish(self, messages: Sequence[Outgoing], *, timeout: float = 30.0) -> None:

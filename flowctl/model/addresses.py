@@ -306,7 +306,7 @@ def live_queue(queue: QueueName) -> QueueName:
 
 
 def aside_queue(queue: QueueName) -> QueueName:
-    """Return the queue that keeps another one's messages while the scheduler replaces it."""
+    """Return the queue that kept another one's messages while a scheduler of 0.9.0 replaced it."""
     return QueueName(queue + _ASIDE)
 
 
@@ -330,7 +330,25 @@ def priority_of(part: QueueName) -> str:
     >>> priority_of(priority_queue("shop.parse.rows", "high")), priority_of("shop.parse.rows")
     ('high', '')
     """
-    return part.partition(":")[2]
+    return part.partition(":")[2].partition("~")[0]
+
+
+def successor(part: QueueName, number: int) -> QueueName:
+    """Return the queue that takes the messages for a part of a queue after its limits changed.
+
+    >>> successor("shop.parse.rows", 2), successor("shop.parse.rows:high", 2)
+    ('shop.parse.rows:~2', 'shop.parse.rows:high~2')
+    """
+    return QueueName(f"{whole_queue(part)}:{priority_of(part)}~{number}")
+
+
+def first_queue(queue: QueueName) -> QueueName:
+    """Return the part of a queue for one of its successors, and any other queue itself.
+
+    >>> first_queue("shop.parse.rows:~2"), first_queue("shop.parse.rows:high~2")
+    ('shop.parse.rows', 'shop.parse.rows:high')
+    """
+    return QueueName(queue.partition("~")[0].removesuffix(":"))
 
 
 def whole_queue(part: QueueName) -> QueueName:

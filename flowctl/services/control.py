@@ -420,7 +420,9 @@ def _open_broker(
         is_ordered=partial(priority_broker.is_ordered, store),
         may_have_delayed=partial(_may_have_delayed, store),
     )
-    broker = cast("Broker", priority_broker.PriorityBroker(broker, store, clock))
+    has_switches = not settings.broker.startswith("embedded:")
+    with_parts = priority_broker.PriorityBroker(broker, store, clock, has_switches=has_switches)
+    broker = cast("Broker", with_parts)
     if settings.shared and is_by_network(settings.broker):
         return cast("Broker", requested_queues.RequestedQueues(broker, store, clock))
     return broker

@@ -4,23 +4,28 @@ A message with another priority than the default of its queue waits in `QUEUE:PR
 
 Such a queue is created for its first message. All who use a `Control` see these parts as one queue,
 in the order of their priorities. Only consumers name them, and have a separate prefetch for each.
+
+The successors of a queue whose limits have changed are further parts
+(`model/calls/queue_switches.py`).
 """
 
+import itertools
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from itertools import chain
+from math import inf
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
-from flowctl.base.clock import Clock
+from flowctl.base.clock import Clock, OutageWait, during_outage, within
 from flowctl.base.system.polling import poll
 from flowctl.broker.base import Broker, Depth, Envelope, QueuePosition, QueueSpec
-from flowctl.errors import BrokerDenied, FlowError, NotFound
+from flowctl.errors import BrokerDenied, FlowError, NotFound, PublishFailed
 from flowctl.model.addresses import (
     LEADER_QUEUE,
     QueueName,
@@ -28,9 +33,11 @@ from flowctl.model.addresses import (
     is_dead,
     priority_of,
     priority_queue,
+    successor,
     whole_queue,
 )
 from flowctl.model.calls.messages import LOW, PRIORITIES, Message, Outgoing, rank_of
+from flowctl.model.calls.queue_switches import SEEN_WITHIN, Switches, receiver, with_successors
 from flowctl.model.calls.received_messages import ReceivedMessages
 
 if TYPE_CHECKING:
@@ -40,6 +47,8 @@ log = logging.getLogger(__name__)
 
 KEPT = 10.0
 """Seconds for which a publisher keeps the queue that it has found for a priority."""
+_LOOKUP = 1.0
+"""Seconds for which a publisher waits for the switches of queues."""
 _PAGE = 2000
 _priority = attrgetter("message.priority")
 
@@ -47,13 +56,18 @@ _priority = attrgetter("message.priority")
 class PriorityBroker:
     """The interface `Broker`, which documents the methods, for queues with several parts."""
 
-    def __init__(self, broker: Broker, store: Store, clock: Clock) -> None:
+    def __init__(
+        self, broker: Broker, store: Store, clock: Clock, *, has_switches: bool = False
+    ) -> None:
         self.physical = broker
         """The broker at which each part is a queue."""
         self._store = store
         self._clock = clock
         self._priorities: Mapping[QueueName, tuple[str, ...]] = {}
         self._routes: dict[tuple[QueueName, str], tuple[QueueName, float]] = {}
+        self._switches: Switches = {}
+        self._switches_due = -inf if has_switches else inf
+        """When a publisher reads the switches again."""
 
     def __getattr__(self, name: str) -> Any:
         """Return the methods that priorities do not concern."""
@@ -65,8 +79,8 @@ class PriorityBroker:
         """Publish each message to the part for its priority."""
         try:
             self.physical.publish(self._routed(messages), timeout=timeout)
-        except FlowError:
-            self._routes = {}
+        except FlowError as error:
+            self._forget_routes(error)
             raise
 
     def publish_soon(self, messages: Sequence[Outgoing]) -> Future[None]:
@@ -81,18 +95,42 @@ class PriorityBroker:
         return outgoing if outgoing.message.priority else self.physical.offer(outgoing)
 
     def _forget_routes_after_failure(self, future: Future[None]) -> None:
-        if not future.cancelled() and future.exception():
-            self._routes = {}
+        if not future.cancelled() and (error := future.exception()):
+            self._forget_routes(error)
+
+    def _forget_routes(self, error: BaseException) -> None:
+        self._routes = {}
+        is_missing = isinstance(error, PublishFailed) and "unroutable" in error.reasons.values()
+        if is_missing and self._switches:  # the queue may have been deleted with its successors
+            self._switches_due = -inf
 
     def _routed(self, messages: Sequence[Outgoing]) -> Sequence[Outgoing]:
-        if not any(map(_priority, messages)):
+        if self._clock.monotonic() >= self._switches_due:
+            self._read_switches()
+        if not (self._switches or any(map(_priority, messages))):
             return messages
         return [
             structs.replace(sent, queue=self._route(sent.queue, sent.message.priority))
             for sent in messages
         ]
 
+    def _read_switches(self) -> None:
+        """Keep the known switches if the database does not answer: earlier queues are read, too."""
+        now = self._clock.monotonic()
+        try:
+            with during_outage(OutageWait.NONE), within(_LOOKUP):
+                _, self._switches = self._store.queue_traits.parts()
+        except FlowError:
+            self._switches_due = now + KEPT
+        else:
+            self._switches_due = now + SEEN_WITHIN
+
     def _route(self, queue: QueueName, priority: str) -> QueueName:
+        """Return the queue at the broker that takes the messages of a priority now."""
+        part = self._part_for(queue, priority)
+        return receiver(part, self._switches, self._clock.now()) if part in self._switches else part
+
+    def _part_for(self, queue: QueueName, priority: str) -> QueueName:
         """Return the part of a queue for a priority.
 
         Without the database, returns the last known part, or else the queue.
@@ -143,8 +181,14 @@ class PriorityBroker:
         names = [name for name in queues if name == whole_queue(name)]
         if names != [LEADER_QUEUE]:  # workers that are cut off from the database read this one
             with suppress(FlowError):
-                self._priorities = self._store.queue_traits.priorities()
-        return {name: _parts(name, self._priorities.get(name, ())) for name in names}
+                self._priorities, self._switches = self._store.queue_traits.parts()
+        return {name: self._known_parts(name) for name in names}
+
+    def _known_parts(self, queue: QueueName) -> list[QueueName]:
+        parts = _parts(queue, self._priorities.get(queue, ()))
+        if not self._switches:
+            return parts
+        return [name for part in parts for name in with_successors(part, self._switches)]
 
     def _all_parts(self, queues: Iterable[QueueName]) -> list[QueueName]:
         return list(chain.from_iterable(self._read(queues).values()))
@@ -168,22 +212,28 @@ class PriorityBroker:
         self.physical.adopt(self._specs_of_parts(queues), waits=waits)
 
     def _specs_of_parts(self, queues: Iterable[QueueSpec]) -> list[QueueSpec]:
+        """Return the specs of all parts, except of existing ones that keep their former limits."""
         specs = list(queues)
         parts = self._read(spec.name for spec in specs)
-        return [
-            structs.replace(spec, name=part) for spec in specs for part in parts.get(spec.name, ())
+        former = [
+            name
+            for part in self._switches
+            if whole_queue(part) in parts
+            for name in with_successors(part, self._switches)[:-1]
         ]
-
-    def set_max_length(self, queue: QueueName, max_length: int) -> None:
-        """Change the limit of each part."""
-        for part in self._all_parts([queue]):
-            self.physical.set_max_length(part, max_length)
+        kept = self.physical.depth(former) if former else {}
+        return [
+            structs.replace(spec, name=part)
+            for spec in specs
+            for part in parts.get(spec.name, ())
+            if part not in kept
+        ]
 
     def depth(self, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
         """Return the sums of the parts."""
         parts = self._read(queues)
         depths = self.physical.depth(list(chain.from_iterable(parts.values())))
-        for name in self._priorities.keys() & parts.keys():
+        for name in _divided(parts):
             if of_parts := [depths.pop(part) for part in parts[name] if part in depths]:
                 depths[name] = Depth(
                     ready=sum(depth.ready for depth in of_parts),
@@ -326,7 +376,7 @@ class PriorityBroker:
     def delete_all(self, queues: Iterable[QueueName]) -> int:
         """Delete these queues with their messages, and forget their traits."""
         parts = self._read(queues)
-        if divided := [name for name in parts if name in self._priorities]:
+        if divided := _divided(parts):
             self.physical.delete_all(set(self._all_parts(divided)) - set(divided))
         with suppress(FlowError):  # a row that is left only causes empty parts
             self._store.queue_traits.forget(list(parts))
@@ -336,7 +386,16 @@ class PriorityBroker:
         """Delete these queues with all parts, also those of a database that was replaced."""
         possible = [part for name in queues for part in _parts(name, PRIORITIES)]
         self.physical.clear([name for name in possible if not priority_of(name)])
-        self.physical.delete_all(self.physical.depth(filter(priority_of, possible)))
+        present = self.physical.depth(filter(priority_of, possible))
+        self.physical.delete_all(present)
+
+        parts = [name for name in possible if not priority_of(name) or name in present]
+        for number in itertools.count(2):
+            successors = self.physical.depth(successor(part, number) for part in parts)
+            if not successors:
+                break
+            self.physical.delete_all(successors)
+            parts = list(successors)
 
 
 def is_ordered(store: Store, part: QueueName) -> bool:
@@ -357,6 +416,11 @@ def is_ordered(store: Store, part: QueueName) -> bool:
 def physical(broker: Broker) -> Broker:
     """Return the broker of a `Control` in which each part of a queue is a separate one."""
     return getattr(broker, "physical", broker)
+
+
+def _divided(parts: Mapping[QueueName, Sequence[QueueName]]) -> list[QueueName]:
+    """Return the queues with several parts."""
+    return [queue for queue, of_queue in parts.items() if len(of_queue) > 1]
 
 
 def _parts(queue: QueueName, priorities: Sequence[str]) -> list[QueueName]:

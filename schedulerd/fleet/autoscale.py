@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from datetime import datetime
 from itertools import chain
+from math import ceil
 
 from msgspec.structs import replace
 
@@ -17,10 +18,10 @@ from flowctl.broker.base import Depth
 from flowctl.errors import Conflict, NotFound
 from flowctl.extensions.kinds import POLICY
 from flowctl.extensions.scaling import Load
-from flowctl.model.addresses import QueueName
+from flowctl.model.addresses import QueueName, socket_name
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.networks.flow import Processor
-from flowctl.model.networks.limits import Scale
+from flowctl.model.networks.limits import RateScope, Scale
 from flowctl.model.states import WorkerStatus
 from flowctl.planning import socket_state
 from flowctl.planning.autoscale import ScalingHistory, autoscale
@@ -30,6 +31,9 @@ from flowctl.services.leader.quiet_queues import QuietQueues, awake, is_free
 from schedulerd.fleet.extensions import Extensions, Key
 
 log = logging.getLogger(__name__)
+
+_RATE_HORIZON = 60.0
+"""Seconds for which calls may wait for a rate, and still count as a backlog."""
 
 
 class Autoscaler:
@@ -93,7 +97,11 @@ class Autoscaler:
         changed = 0
         for processor, scale in scaled:
             served = queues[_key(processor)]
-            known = [depths[name] for name in served if name in depths]
+            known = [
+                _within_rate(processor, model.targets[name], depths[name])
+                for name in served
+                if name in depths
+            ]
             load = _load(processor, scale, known, workers_of[_key(processor)])
             load = _with_held(load, [held[name] for name in served if name in held])
             changed += self._rescale(processor, scale, _without_rate_limited(processor, load), now)
@@ -155,6 +163,23 @@ def _with_held(load: Load, ready: list[int]) -> Load:
     Those that wait for their partition keep one worker.
     """
     return replace(load, waiting=max(load.waiting + sum(ready), 1)) if ready else load
+
+
+def _within_rate(processor: Processor, socket: str, depth: Depth) -> Depth:
+    """Return a depth without the messages that a rate keeps for longer than `_RATE_HORIZON`.
+
+    Otherwise they would raise the concurrency whenever another task keeps the executors busy.
+    """
+    of_socket = (
+        spec.rate
+        for spec in processor.spec.sockets
+        if socket_name(processor.name, spec.name) == socket
+    )
+    ready = depth.ready
+    for rate in filter(None, (processor.spec.rate, *of_socket)):
+        if rate.scope is RateScope.PROCESSOR:  # else more workers start more calls
+            ready = min(ready, ceil(rate.calls / rate.per * _RATE_HORIZON))
+    return replace(depth, ready=ready)
 
 
 def _without_rate_limited(processor: Processor, load: Load) -> Load:

@@ -71,7 +71,8 @@ class DecidedCalls:
                 continue
 
             progress = earlier.get(socket) or QueueProgress(self._control, partner)
-            if progress.has_arrived(self._queues_of(partner), self._flow_cache.fresh().priorities):
+            flows = self._flow_cache.fresh()
+            if progress.has_arrived(self._queues_of(partner), {*flows.priorities, *flows.switches}):
                 timed_out += approvals.late([socket], progress.sent_until).get(socket, [])
             else:
                 self._progress[socket] = progress

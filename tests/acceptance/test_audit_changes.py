@@ -90,7 +90,7 @@ def test_send_to_a_full_queue_reports_the_accepted_messages(live: Command) -> No
     live.ok("apply", "-", stdin=recipe(limits=", queue: {max_length: 2}"))
     events = ("events", "queue/change.b.keep", "-o", "json")
     until(
-        lambda: [e["action"] for e in live.ok(*events).json["items"]][-1:] == ["replaced"],
+        lambda: [e["action"] for e in live.ok(*events).json["items"]][-1:] == ["changed"],
         "the queue has its limit",
     )
     some = live("send", "b.keep", "-", "--each", stdin="1\n2\n3\n")

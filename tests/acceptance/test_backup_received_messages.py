@@ -52,7 +52,8 @@ def pause(net: Stage) -> None:
 
 def resume(net: Stage) -> None:
     # Published again, because a redelivered call would not wait for its batch.
-    net.control.broker.move(QUEUE, QUEUE)
+    net.control.broker.move(QUEUE, f"{QUEUE}.dead")
+    net.control.broker.move(f"{QUEUE}.dead", QUEUE)
     net.command("start", "slow")
     until(lambda: net.ready("slow.step") == 0, "the worker holds the message")
 

@@ -101,13 +101,7 @@ def test_a_sender_with_a_limit_stops_until_max_length_is_raised(
         assert count_ended() < senders
         (tmp_path / "narrow.py").write_text(CODE.replace('length": 10', 'length": 5000'))
         with chdir(tmp_path):
-            applied = cluster.invoke("apply", "narrow:app", "-y")
-        assert ("keeps its former" in applied.stdout + applied.stderr) == control.settings.shared
-        if control.settings.shared:
-            until(lambda: "keeps its former" in cluster.invoke("status").stdout, "it is reported")
-            cluster.flowctl("stop", "narrow/tasks", "--wait")
-            until(lambda: "former" not in cluster.invoke("status").stdout, "it is replaced")
-            cluster.flowctl("start", "narrow/tasks")
+            cluster.flowctl("apply", "narrow:app", "-y")
         until(lambda: count_ended() == senders, "the queue has room for all")
     cluster.flowctl("resume", "tasks.price")
     cluster.flowctl("wait", "queue", "tasks.price", "--for", "empty", "--timeout", "180s")

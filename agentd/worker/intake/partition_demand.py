@@ -89,7 +89,11 @@ def intake_queues(assignment: Assignment | None) -> dict[QueueName, int]:
         for queue in whole
         for priority in assignment.priorities.get(queue, ())
     }
-    return {queue: rank_of(priority) for queue, priority in (whole | parts).items()}
+    return {
+        queue: rank_of(priority)
+        for part, priority in (whole | parts).items()
+        for queue in (part, *assignment.successors.get(part, ()))
+    }
 
 
 def held_lengths(assignment: Assignment) -> dict[QueueName, int]:

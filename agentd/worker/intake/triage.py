@@ -129,6 +129,10 @@ class Triage:
                     routes[queue], rank=rank_of(priority)
                 )
 
+        for part, successors in assignment.successors.items():
+            if part in routes:
+                routes |= dict.fromkeys(successors, routes[part])
+
         self.routes = routes
 
     def queues(self) -> set[QueueName]:

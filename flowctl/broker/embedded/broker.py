@@ -100,9 +100,9 @@ class EmbeddedBroker:
         """Declare these queues: that takes one transaction, as a check would."""
         self.declare(queues)
 
-    def set_max_length(self, queue: QueueName, max_length: int) -> None:
-        """Change the limit of a queue, which keeps all its messages."""
-        self._writer.call(lambda tx: acts.set_max_length(tx, queue, max_length))
+    def set_limits(self, spec: QueueSpec) -> None:
+        """Change the limits of a queue, if that exists."""
+        self._writer.call(lambda tx: acts.set_limits(tx, spec))
 
     def publish(self, messages: Sequence[Outgoing], *, timeout: float = 30.0) -> None:
         """Publish and wait until every message is on the disk."""

@@ -39,7 +39,7 @@ def declare(tx: Transaction, specs: Iterable[QueueSpec]) -> None:
         name = mismatches[0].split('"')[1]
         raise QueueMismatch(
             f"queue {', '.join(mismatches)} exists with other arguments",
-            remedy="stop the processor that reads it for a moment: the scheduler then replaces it; "
+            remedy="start a scheduler, which applies the limits of the recipe; "
             f"or move its messages away (flowctl queue move {name} OTHER) and delete it",
         )
 
@@ -51,9 +51,20 @@ def declare_missing(tx: Transaction, specs: Iterable[QueueSpec]) -> None:
             make_queue(tx, spec)
 
 
-def set_max_length(tx: Transaction, name: QueueName, max_length: int) -> None:
-    """Change the limit of a queue, if that exists."""
-    tx.execute("UPDATE queue SET max_length = ? WHERE name = ?", (max_length, name))
+def set_limits(tx: Transaction, spec: QueueSpec) -> None:
+    """Change the limits of a queue, if that exists; a new `ttl` begins now for all its messages."""
+    if (row := tx.queue(spec.name)) is None:
+        return
+
+    if row.spec.ttl != spec.ttl:
+        expires_at = tx.now + spec.ttl if spec.ttl else None
+        tx.execute("UPDATE message SET expires_at = ? WHERE queue = ?", (expires_at, row.id))
+        tx.plan(expires_at)
+
+    tx.execute(
+        "UPDATE queue SET ttl = ?, max_length = ?, dead_letter = ? WHERE id = ?",
+        (spec.ttl, spec.max_length, spec.dead_letter, row.id),
+    )
     tx.forget()
 
 

@@ -29,7 +29,7 @@ from flowctl.errors import (
     FlowError,
     QueueMismatch,
 )
-from flowctl.model.addresses import QueueName, network_of
+from flowctl.model.addresses import QueueName, first_queue, network_of
 from flowctl.model.calls.messages import BROKER_REASONS
 
 DUE = "flowctl.due"
@@ -116,7 +116,7 @@ def socket_exchange(queue: QueueName) -> str:
 
     A permission for one routing key would not limit a caller: the headers CC and BCC add others.
     """
-    return SOCKET + queue
+    return SOCKET + first_queue(queue)
 
 
 def delay_names(level: int) -> tuple[QueueName, QueueName]:
@@ -201,7 +201,7 @@ def mismatch(queue: QueueName, text: str) -> QueueMismatch:
         detail = f"{match['name']} is {current}, expected {desired}"
     return QueueMismatch(
         f'queue "{queue}" exists with other arguments: {detail}',
-        remedy="stop the processor that reads it for a moment: the scheduler then replaces it; "
+        remedy="start a scheduler, which applies the limits of the recipe; "
         f"or move its messages away (flowctl queue move {queue} OTHER) and delete it",
     )
 

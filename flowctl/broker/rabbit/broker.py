@@ -145,7 +145,7 @@ class RabbitBroker:
             raise
         self._topology.specs |= known
 
-    def set_max_length(self, queue: QueueName, max_length: int) -> None:
+    def set_limits(self, spec: QueueSpec) -> None:
         """Do nothing: the arguments of a queue are fixed when it is created."""
 
     def publish(self, messages: Sequence[Outgoing], *, timeout: float = PUBLISH) -> None:

@@ -36,7 +36,7 @@ from flowctl.broker.rabbit.channel_script import (
 from flowctl.broker.rabbit.connection import is_missing, is_other
 from flowctl.broker.rabbit.ownership import foreign_queue, is_foreign
 from flowctl.errors import FlowError
-from flowctl.model.addresses import QueueName
+from flowctl.model.addresses import QueueName, first_queue
 
 APPEARANCE_CHECKS = 50
 """Number of checks for an object that the scheduler declares."""
@@ -194,7 +194,7 @@ def _bind(queue: QueueName, *, by_network: bool) -> Script[None]:
 
 
 def _bind_for_callers(queue: QueueName) -> Script[None]:
-    """Bind a new queue to the exchange of its socket, if an account has needed one."""
+    """Bind a queue to the exchange of its socket, if an account has needed one."""
     # The dead letters of a plug have as many dots, but can have a longer name than any socket.
     if queue.count(".") != _DOTS_OF_SOCKETS or len(socket_exchange(queue)) > MAX_SHORT:
         return
@@ -233,7 +233,7 @@ def _create(name: QueueName, arguments: dict[str, Any], *, seems_new: bool = Fal
             raise
         fresh = True
     yield declare_queue(name, arguments)
-    if fresh:
+    if fresh or name != first_queue(name):  # a new account binds only the first queue itself
         yield from _bind_for_callers(name)
     return fresh
 

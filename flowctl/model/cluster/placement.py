@@ -42,6 +42,8 @@ class Assignment(Struct, frozen=True, kw_only=True):
     """What differs from `queues` after renamings and moves."""
     priorities: dict[QueueName, tuple[str, ...]] = {}
     """The priorities that have a separate queue, by the queue of a socket or inbound plug."""
+    successors: dict[QueueName, tuple[QueueName, ...]] = {}
+    """The further queues to consume, by the part of a queue whose limits have changed."""
     secrets: tuple[Secret, ...] = ()
     """The secrets of the processor that have a value."""
     workers: int = 1

@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from flowctl.broker.base import QueueSpec
 from flowctl.model.addresses import QueueName, dead_queue, processor_of
+from flowctl.model.calls.queue_switches import Switches
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.naming import with_queue
 from flowctl.services.control import Control
@@ -34,6 +35,7 @@ class CachedFlows(Struct, frozen=True, kw_only=True):
     queues: tuple[QueueSpec, ...]
     priorities: dict[QueueName, tuple[str, ...]] = {}
     """The priorities that have a separate queue, by queue."""
+    switches: Switches = {}
     expiring: tuple[QueueName, ...] = ()
     """The queues to which messages with `expires` were sent."""
     targets: dict[QueueName, str] = {}
@@ -75,6 +77,7 @@ class FlowCache:
         processors = flows.processors()
         sockets = flows.sockets()
         plugs = flows.plugs()
+        priorities, switches = self._store.queue_traits.parts()
 
         consumers: dict[QueueName, tuple[str, str]] = {
             socket.queue: (socket.network, socket.processor) for socket in sockets
@@ -93,7 +96,8 @@ class FlowCache:
             consumers=consumers,
             owners=consumers | dead,
             queues=tuple(specs_of(sockets, plugs)),
-            priorities=self._store.queue_traits.priorities(),
+            priorities=priorities,
+            switches=switches,
             expiring=tuple(self._store.queue_traits.expiring()),
             targets=targets,
             held=_held_queues(processors, consumers, targets),

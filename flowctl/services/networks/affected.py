@@ -19,7 +19,6 @@ from flowctl.model.addresses import (
     named_queue,
     processor_of,
     queue_of,
-    resolve_reference,
     short_name_of,
     socket_name,
     socket_of,
@@ -37,7 +36,7 @@ from flowctl.planning import kept_pauses
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import moves, renames
 from flowctl.services.control import Control
-lazy from flowctl.services.queues import backlog, outdated_queues
+lazy from flowctl.services.queues import backlog
 
 
 def unconsumed_queues(control: Control, changes: Changes, target: NetworkSpec) -> list[QueueName]:
@@ -56,7 +55,6 @@ def count_left_behind(
 def rule_warnings(control: Control, changes: Changes) -> Iterator[str]:
     """Yield a warning for each changed rule that cannot carry its waiting work over."""
     yield from _join_warnings(control, changes)
-    yield from _queue_limit_warnings(control, changes)
 
 
 def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) -> Iterator[str]:
@@ -98,28 +96,23 @@ def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) 
             )
 
 
-def _queue_limit_warnings(control: Control, changes: Changes) -> Iterator[str]:
-    """Yield a warning for each queue of RabbitMQ whose `max_length` or `ttl` changes."""
+def check_queue_limits(control: Control, changes: Changes) -> None:
+    """Refuse a new `max_length` or `ttl` on RabbitMQ while older daemons run.
+
+    They would delete the queue with messages that arrive at that moment, or not read its successor.
+    """
     if control.settings.broker.startswith("embedded:"):
         return
 
     for change in changes.changes:
         before = change.before
         after = change.after
-        if isinstance(before, SocketSpec) and isinstance(after, SocketSpec):
-            network = changes.network
-            socket = SocketName(change.name)
-        elif isinstance(before, PlugSpec) and isinstance(after, PlugSpec):
-            network, socket = resolve_reference(changes.network, after.target)
-        else:
-            continue
-
-        if (before.queue.max_length, before.queue.ttl) != (after.queue.max_length, after.queue.ttl):
-            remedy = outdated_queues.remedy(network, processor_of(socket))
-            yield (
-                f"the queue of {change.name} keeps its former `max_length` or `ttl`"
-                f" while it is in use; {remedy}"
-            )
+        if (
+            isinstance(before, SocketSpec | PlugSpec)
+            and isinstance(after, SocketSpec | PlugSpec)
+            and before.queue != after.queue
+        ):
+            control.store.fleet.refuse_older_daemons("a change of `max_length` or `ttl`")
 
 
 def reordered(control: Control, changes: Changes) -> Iterator[tuple[str, str]]:

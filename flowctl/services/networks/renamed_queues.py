@@ -47,33 +47,48 @@ A worker acknowledges the message of a longer call, and claims the call in the d
 _FOLLOWED = timedelta(days=1)
 """Time for which old queues are searched for messages.
 
-Later, they are deleted, and the outbox redirects.
+Later, those of the embedded broker are deleted, and the outbox redirects. Those of RabbitMQ stay:
+a deletion would lose the messages that arrive at that moment.
 """
 
 
-def follow(control: Control, *, is_complete: bool = False) -> int:
+def follow(
+    control: Control, *, is_complete: bool = False, kept: set[QueueName] | None = None
+) -> int:
     """Move the messages in the queues of recent former names, or of all.
 
-    Returns how many were moved.
+    `kept` are further old queues to search; it gets those that were found and will not be deleted.
+    Returns how many messages were moved.
     """
+    kept = set() if kept is None else kept
+    can_delete = control.settings.broker.startswith("embedded:")
     history = control.store.renaming.history()
     now = control.clock.now()
 
     def is_followed(at: datetime) -> bool:
         return is_complete or now - at < _FOLLOWED
 
-    if not any(is_followed(change.at) for change in history.renamings):
+    if not (kept or any(is_followed(change.at) for change in history.renamings)):
         return 0
     flows = control.store.flows
     sockets = flows.sockets()
     present = {spec.name: spec for spec in queues.specs_of(sockets, flows.plugs())}
     for name in [parked_queue(network.name) for network in flows.networks()]:
         present[name] = QueueSpec(name=name)
-    former = {old: new for old, new in history.former(present).items() if is_followed(new[1])}
+    former = {
+        old: (name, at)
+        for old, (name, at) in history.former(present).items()
+        if old in kept or is_followed(at)
+    }
+    depths = backlog.depths(control, former)
+    kept.clear()
+    kept.update(() if can_delete else depths)
+
     moved = 0
-    for old, depth in backlog.depths(control, former).items():
+    for old, depth in depths.items():
         name, at = former[old]
-        moved += _move(control, old, present[name], depth, is_grace_over=now - at > GRACE_PERIOD)
+        may_delete = can_delete and now - at > GRACE_PERIOD
+        moved += _move(control, old, present[name], depth, may_delete=may_delete)
     direct = {socket.queue for socket in sockets}
     if joins := [old for old, (name, _) in former.items() if name in direct]:
         moved += control.store.renaming.return_values(joins)
@@ -251,9 +266,9 @@ def times(control: Control) -> list[datetime]:
 
 
 def _move(
-    control: Control, old: QueueName, new: QueueSpec, depth: Depth, *, is_grace_over: bool
+    control: Control, old: QueueName, new: QueueSpec, depth: Depth, *, may_delete: bool
 ) -> int:
-    """Move the messages of a former queue; delete it if it is empty after the grace period."""
+    """Move the messages of a former queue; with `may_delete`, delete it if it is empty."""
     reach("plug.renamed")
 
     if depth.ready or depth.delayed or depth.held:
@@ -269,6 +284,6 @@ def _move(
                 raise
             return 1  # some may have moved, and the scheduler continues while any do
 
-    if not depth.unacked and is_grace_over:
+    if not depth.unacked and may_delete:
         control.broker.delete(old)
     return 0

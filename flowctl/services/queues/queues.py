@@ -281,7 +281,7 @@ def browse(control: Control, queue: QueueName) -> Iterator[list[Message]]:
 def declare(control: Control, specs: Sequence[QueueSpec]) -> str:
     """Declare queues; return a message if one exists with other limits.
 
-    A queue whose limits changed stays in use until the scheduler replaces it.
+    A queue whose limits changed keeps the former ones until the scheduler has applied them.
     """
     try:
         control.broker.declare(specs)

@@ -157,8 +157,9 @@ class RequestPasses:
         if not filled or read_at is None:
             return bool(filled)
 
-        # A later message has come after all earlier ones, unless it had a higher priority.
-        if any(map(control.store.queue_traits.priorities().get, filled)):
+        # A later message has come after all earlier ones, unless its queue has several parts.
+        priorities, switches = control.store.queue_traits.parts()
+        if any(queue in priorities or queue in switches for queue in filled):
             return True
         received_by = control.clock.now() - timedelta(seconds=self._settling)
         has_received = control.store.traffic.tag_requests.has_received

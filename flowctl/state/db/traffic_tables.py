@@ -253,7 +253,7 @@ class TimerRow(Table):
 
 
 class QueueTraitRow(Table):
-    """What is known of the messages in a queue: a priority, `expires` or `hidden`."""
+    """What is known of the messages in a queue: a priority, `expires`, `hidden` or a switch."""
 
     queue = TextField()
     trait = TextField()

@@ -13,6 +13,7 @@ from itertools import groupby
 from msgspec.structs import replace
 
 from flowctl.model.addresses import QueueName, socket_name
+from flowctl.model.calls.queue_switches import read_successors
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.rollouts import CanarySide, Rollout, with_code_of
@@ -45,7 +46,7 @@ from flowctl.state.db.tables import (
     WorkerRow,
 )
 from flowctl.state.networks.collectors import read_collectors
-from flowctl.state.networks.queue_traits import priorities
+from flowctl.state.networks.queue_traits import parts
 lazy from flowctl.state.networks import flow_queries, name_changes, network_links
 
 
@@ -66,8 +67,8 @@ def _of_network(
     processors = flow_queries.processors(
         database, ProcessorRow.network == network, ProcessorRow.name.in_(names)
     )
-    is_served = SocketRow.network == network, SocketRow.processor.in_(names)
-    sockets = flow_queries.sockets(database, *is_served)
+    in_network = SocketRow.network == network
+    sockets = flow_queries.sockets(database, in_network, SocketRow.processor.in_(names))
     served = [socket.name for socket in sockets]
     is_connected = PlugRow.source.in_(served) | PlugRow.target.in_(served)
     plugs = flow_queries.plugs(database, PlugRow.network == network, is_connected)
@@ -84,10 +85,10 @@ def _of_network(
     known, canaries = _sides(database, processors)
     secrets = _secrets(database, network, [*processors, *known.values()])
     commits = _running_commits(database, network, list(known.values()))
-    queues = dict(select(database, [SocketRow.name, SocketRow.queue], SocketRow.network == network))
+    queues = dict(select(database, [SocketRow.name, SocketRow.queue], in_network))
     tagging = _tagging_queues(database, network)
     other_names = _other_names(database, network)
-    divided = priorities(database)
+    divided, switches = parts(database)
     environment = Environments(database).of(network)
 
     assigned = []
@@ -113,6 +114,7 @@ def _of_network(
                 tagging=tagging,
                 names=other_names,
                 priorities={queue: divided[queue] for queue in consumed & divided.keys()},
+                successors=read_successors(switches, consumed),
                 secrets=secrets.get(deployment.processor, ()),
                 canary=canaries.get(deployment.processor),
                 workers=max(1, shares[deployment.processor]),

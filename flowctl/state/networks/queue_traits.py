@@ -5,16 +5,22 @@ A priority gets a separate queue only when it is used, and the scheduler searche
 
 `hidden` marks the queue of a removed socket that had `hide_input`. It outlasts that queue, as dead
 letters and the trash do.
+
+`switch :~2 MICROSECONDS` records when senders change to a successor of the queue, and `read :~2`
+that workers consume the successor (`model/calls/queue_switches.py`).
 """
 
+import re
 from collections.abc import Sequence
 from typing import Any
 
-from flowctl.model.addresses import QueueName, network_of
+from flowctl.model.addresses import QueueName, first_queue, network_of, whole_queue
 from flowctl.model.calls.messages import PRIORITIES, rank_of
+from flowctl.model.calls.queue_switches import Switch
 from flowctl.model.networks.flow import Plug, Socket
 from flowctl.state.db.bulk_sql import chunks, insert_new
 from flowctl.state.db.database import Database, Repository, reading, single_statement, writing
+from flowctl.state.db.fields import micros, moment
 from flowctl.state.db.rows import bump_revision, delete, exactly, select
 from flowctl.state.db.tables import PlugRow, SocketRow
 from flowctl.state.db.traffic_tables import QueueTraitRow
@@ -22,16 +28,31 @@ lazy from flowctl.state.networks import flow_queries
 
 EXPIRES = "expires"
 _HIDDEN = "hidden"
+_SWITCH = re.compile(r"switch (?P<suffix>:[a-z]*~\d{1,6}) (?P<at>\d{1,17})")
+
+type Parts = tuple[dict[QueueName, tuple[str, ...]], dict[QueueName, list[Switch]]]
 
 
-def priorities(database: Database) -> dict[QueueName, tuple[str, ...]]:
-    """Return the priorities with a separate queue, highest first, by socket's or plug's queue."""
-    by_queue: dict[QueueName, tuple[str, ...]] = {}
-    rows = select(database, [QueueTraitRow.queue, QueueTraitRow.trait])
-    for queue, priority in sorted(rows, key=lambda row: rank_of(row[1])):
-        if priority in PRIORITIES:
-            by_queue[queue] = (*by_queue.get(queue, ()), priority)
-    return by_queue
+def parts(database: Database) -> Parts:
+    """Return the priorities with a separate queue, highest first, by socket's or plug's queue.
+
+    Also returns the switches of each part that has some, oldest first.
+    """
+    rows = set(select(database, [QueueTraitRow.queue, QueueTraitRow.trait]))
+    priorities: dict[QueueName, tuple[str, ...]] = {}
+    switches: dict[QueueName, list[Switch]] = {}
+
+    for queue, trait in sorted(rows, key=lambda row: rank_of(row[1])):
+        if trait in PRIORITIES:
+            priorities[queue] = (*priorities.get(queue, ()), trait)
+        elif match := _SWITCH.fullmatch(trait):
+            is_read = (queue, f"read {match['suffix']}") in rows
+            switch = Switch(queue + match["suffix"], moment(int(match["at"])), is_read)
+            switches.setdefault(first_queue(switch.successor), []).append(switch)
+
+    for of_part in switches.values():
+        of_part.sort(key=lambda switch: switch.at)
+    return priorities, switches
 
 
 def keep_hidden(database: Database, *where: Any) -> None:
@@ -46,8 +67,23 @@ class QueueTraits(Repository):
 
     @single_statement
     def priorities(self) -> dict[QueueName, tuple[str, ...]]:
-        """Return the `priorities` of all queues."""
-        return priorities(self.database)
+        """Return the priorities with a separate queue, highest first, by queue."""
+        return parts(self.database)[0]
+
+    @single_statement
+    def parts(self) -> Parts:
+        """Return the priorities and the switches of all queues."""
+        return parts(self.database)
+
+    def add_switch(self, switch: Switch) -> None:
+        """Record when senders change to a successor."""
+        queue = whole_queue(switch.successor)
+        self.add(queue, f"switch {switch.successor.removeprefix(queue)} {micros(switch.at)}")
+
+    def note_read(self, successor: QueueName) -> None:
+        """Let workers consume a successor."""
+        queue = whole_queue(successor)
+        self.add(queue, f"read {successor.removeprefix(queue)}")
 
     @single_statement
     def expiring(self) -> list[QueueName]:

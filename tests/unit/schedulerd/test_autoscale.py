@@ -1,13 +1,14 @@
 import pytest
 
-from flowctl.broker.base import QueueSpec
+from flowctl.broker.base import Depth, QueueSpec
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId
+from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.networks.limits import Rate, Scale
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import Desired
 from flowctl.services.leader.flow_cache import FlowCache
-from schedulerd.fleet.autoscale import Autoscaler
+from schedulerd.fleet.autoscale import Autoscaler, _within_rate
 
 QUEUE = "shop.parse.rows"
 SCALE = Scale(min=0, max=3, queue=10, cooldown=60)
@@ -90,3 +91,14 @@ def test_rate_limited_backlog_needs_a_concurrency_of_one(control, declare, fill)
     scaler.run()
     scaler.run()
     assert concurrency(control) == 1
+
+
+def test_calls_that_a_rate_keeps_for_long_are_no_backlog(control, declare):
+    hourly = SocketSpec(name="rows", task="rows", rate=Rate(calls=1, per=3600))
+    declare(parse={"sockets": (hourly, SocketSpec(name="other", task="other"))})
+    processor = control.store.flows.processor("parse", "shop")
+
+    depths = [
+        _within_rate(processor, f"parse.{name}", Depth(ready=500)) for name in ("rows", "other")
+    ]
+    assert [depth.ready for depth in depths] == [1, 500]

@@ -73,7 +73,7 @@ lazy from flowctl.services.cluster import extensions, fleet, health, obstacles
 lazy from flowctl.services.editing.library import find_outdated
 lazy from flowctl.services.networks import unfinished_removals
 lazy from flowctl.services.networks.outdated_copies import check as check_outdated_copies
-lazy from flowctl.services.queues import outdated_queues, queues
+lazy from flowctl.services.queues import queues
 lazy from flowctl.services.waits import blocked_messages
 
 _LONG_TRANSACTION = 60.0
@@ -288,26 +288,6 @@ def _rollouts(observation: Observation) -> Iterator[Finding]:
 
 def _queues(observation: Observation) -> Iterator[Finding]:
     return filter(None, map(blocked_messages.finding, observation.queues or ()))
-
-
-def _queue_limits(observation: Observation) -> Iterator[Finding]:
-    outdated = (
-        outdated_queues.names(observation.control, observation.network)
-        if observation.queues
-        else set()
-    )
-    for row in observation.queues or ():
-        if row.name in outdated:
-            yield Finding(
-                "queue limits",
-                Severity.WARNING,
-                f"queue {row.name} keeps its former `max_length` or `ttl`",
-                outdated_queues.remedy(row.network, row.reader),
-                kind="queue",
-                name=row.name,
-                network=row.network,
-                processor=row.reader,
-            )
 
 
 def _joins(observation: Observation) -> Iterator[Finding]:
@@ -645,7 +625,6 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _deployments,
     _rollouts,
     _queues,
-    _queue_limits,
     _failures,
     _joins,
     _webhooks,

@@ -1,0 +1,154 @@
+"""New limits of a queue on a real RabbitMQ: no queue is deleted, and no message is lost."""
+
+from collections.abc import Iterator
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from flowctl.base.config.settings import load
+from flowctl.errors import PublishFailed
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.queue_switches import SEEN_WITHIN
+from flowctl.model.ids import CallId, RunId, new_id
+from flowctl.recipe.changes.diff import diff
+from flowctl.recipe.load.parse import parse
+from flowctl.services.control import Control, open_control
+from flowctl.services.leader.flow_cache import FlowCache
+from flowctl.services.networks import renaming
+from flowctl.services.priority_broker import physical
+from schedulerd.queues.changed_limits import MARGIN, SWITCH_DELAY
+from schedulerd.queues.queues import QueueSync
+from tests.support.cluster import until
+from tests.support.scheduler_fixtures import HandClock
+from tests.support.stores import migrate
+
+pytestmark = pytest.mark.slow
+
+RECIPE = """network: %s
+processors:
+  p:
+    source: {code: "def f(value): pass"}
+    sockets: {f: f, g: {task: f, %s}}
+plugs:
+  - {from: p.f, to: p.g, name: into, queue: %s}
+"""
+
+
+class Site:
+    """A network with a plug, and the scheduler's care of its queues."""
+
+    def __init__(self, control: Control, clock: HandClock) -> None:
+        self.control = control
+        self.clock = clock
+        self.network = f"n{new_id()[-8:]}"
+        self.queue = f"{self.network}.into"
+        self._flows = FlowCache(control)
+        self._sync = QueueSync(control, self._flows, 30.0)
+
+    def apply(self, limits: str, target: str = "") -> None:
+        flows = self.control.store.flows
+        is_known = bool(flows.networks())
+        old = flows.spec(self.network) if is_known else None
+        revision = flows.network(self.network).revision if is_known else None
+        flows.apply(diff(old, parse(RECIPE % (self.network, target, limits))), expect=revision)
+        self.sync()
+
+    def sync(self, after: timedelta = timedelta()) -> None:
+        self.clock.pass_(after.total_seconds())
+        self._flows.revision()
+        self._sync.run()
+
+    def outgoing(self, call_id: str, priority: str = "") -> Outgoing:
+        message = Message(id=CallId(call_id), run_id=RunId("r"), body=b"1", priority=priority)
+        return Outgoing(queue=self.queue, message=message)
+
+    def send(self, call_id: str, priority: str = "") -> None:
+        self.control.broker.publish([self.outgoing(call_id, priority)])
+
+    def ids(self, queue: str = "") -> list[str]:
+        return [message.id for message in self.control.broker.peek(queue or self.queue)]
+
+    def is_successor_read(self) -> bool:
+        _, switches = self.control.store.queue_traits.parts()
+        return switches[self.queue][-1].is_read
+
+
+@pytest.fixture
+def site(rabbit_url: str, tmp_path: Path) -> Iterator[Site]:
+    settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_BROKER": rabbit_url})
+    settings.paths.make()
+    clock = HandClock()
+    with open_control(settings, name="switches", clock=clock) as control:
+        migrate(control.store)
+        yield Site(control, clock)
+
+
+def test_every_sender_keeps_its_messages_and_gets_the_new_limits(site: Site) -> None:
+    site.apply("{max_length: 1}")
+    site.send("first")
+    site.send("urgent", "high")
+    site.apply("{max_length: 100}")
+
+    site.sync(SWITCH_DELAY)
+    for number in range(10):
+        site.send(f"c{number}")
+    site.send("urgent later", "high")
+    assert site.ids() == ["urgent", "urgent later", "first", *(f"c{n}" for n in range(10))]
+    assert not site.is_successor_read()
+
+    # Another AMQP client knows only the first queue.
+    raw = physical(site.control.broker)
+    until(lambda: raw.remove(site.queue, "first"), "the earlier message is received")
+    site.sync()
+    raw.publish([site.outgoing("foreign")])
+    assert site.is_successor_read()
+    until(lambda: site.control.broker.depth([site.queue])[site.queue].ready == 13, "all count")
+
+    site.control.broker.clear([site.queue])
+    assert not raw.depth([site.queue, f"{site.queue}:~2", f"{site.queue}:high~2"])
+
+
+def test_a_lower_length_refuses_and_a_new_ttl_expires(site: Site) -> None:
+    site.apply("{}")
+    site.apply("{max_length: 1, ttl: 1s}")
+    site.sync(SWITCH_DELAY)
+
+    def fill() -> None:
+        for number in range(100):
+            site.send(f"c{number}")
+
+    with pytest.raises(PublishFailed) as failure:
+        fill()
+    assert failure.value.is_full
+
+    dead = f"{site.network}.p.g.dead"
+    until(lambda: "c0" in site.ids(dead), "the first message has expired")
+    assert site.control.broker.peek(dead)[0].origin == site.queue
+
+
+def test_an_ordered_queue_is_read_to_its_end_before_its_successor(site: Site) -> None:
+    ordered = "limit: {concurrency: 1}"
+    site.apply("{}", ordered)
+    site.apply("{max_length: 100}", ordered)
+
+    site.sync(timedelta(seconds=SEEN_WITHIN))
+    site.send("early")
+    site.sync(SWITCH_DELAY + MARGIN)
+    assert not site.is_successor_read()
+
+    site.control.broker.purge(site.queue)
+    site.sync()
+    assert site.is_successor_read()
+
+
+def test_the_queue_of_a_former_name_stays_and_is_followed(site: Site) -> None:
+    site.apply("{}")
+    renaming.rename_processor(site.control, f"{site.network}/p", "q")
+    site.sync(timedelta(hours=1))
+    site.sync(timedelta(days=2))
+
+    site.control.broker.publish([replace(site.outgoing("late"), queue=f"{site.network}.p.f")])
+    site.sync(timedelta(minutes=1))
+    assert site.ids(f"{site.network}.q.f") == ["late"]
