@@ -49,8 +49,8 @@ class RateStarts(Repository):
         row = request.network, request.owner, request.agent, 0
         insert_new(database, "rate_start", ("network", "owner", "agent", "at"), [row])
 
-        last: datetime
-        ((last,),) = select(database, [RateStartRow.at], *_is_row_of(request), locked=True)
+        rows = select(database, [RateStartRow.at], *_is_row_of(request), locked=True)
+        last: datetime = rows[0][0]
         return last
 
 

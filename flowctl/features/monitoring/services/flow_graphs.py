@@ -559,7 +559,7 @@ class FlowMeter:
     def _task(self, socket: Socket, processor: ProcessorLive, limit: Limit | None) -> ProcessorLive:
         """Return the numbers of a socket: its processor's state, its own figures and verdict."""
         own_rate = self._per_second(socket.processor, socket.spec.rate)
-        has_free_executors = processor.running > 0 and (processor.utilisation or 0.0) < BUSY
+        has_free_executors = bool(processor.running) and (processor.utilisation or 0.0) < BUSY
         is_rate_limited = processor.is_rate_limited or (own_rate < inf and has_free_executors)
 
         numbers = structs.replace(
