@@ -1,7 +1,7 @@
 """Validation of gathers and joins whose wiring does not say which values belong together."""
 
-from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections import ChainMap, defaultdict
+from collections.abc import Callable, Mapping
 
 from flowctl.model.addresses import SocketName, processor_of, socket_name
 from flowctl.model.networks.default_rules import Inlets, join_inlets
@@ -30,28 +30,25 @@ def check_forks(spec: NetworkSpec, notes: Notes) -> None:
         processor = processor_of(SocketName(end))
         return processor if processor in placeholders else end
 
+    feeding = defaultdict[str, set[str]](set)
+    for plug in filter(_continues_call, (*spec.plugs, *completions(spec.processors))):
+        feeding[place(plug.target)].add(place(plug.source))
+
     for processor in spec.processors:
         for socket in processor.sockets:
             name = socket_name(processor.name, socket.name)
             if not (socket.join.is_default and name in inlets):
                 continue
 
-            ways = (*spec.plugs, *completions(spec.processors))
-            if not _has_fork(name, inlets[name], ways, place):
+            # In a loop, the way through the join itself makes no fork.
+            if not _has_fork(inlets[name], ChainMap({name: set()}, feeding), place):
                 arguments = " and ".join(sorted(inlets[name]))
                 message = f"the join of {name} needs a rule: no call leads to {arguments} together"
                 notes.add(f"processors.{processor.name}.sockets.{socket.name}", message, RULES)
 
 
-def _has_fork(
-    join: str, inlets: Inlets, ways: Iterable[PlugSpec], place: Callable[[str], str]
-) -> bool:
+def _has_fork(inlets: Inlets, feeding: Mapping[str, set[str]], place: Callable[[str], str]) -> bool:
     """Return whether the outputs of one socket lead to all arguments of a join."""
-    feeding = defaultdict[str, set[str]](set)
-    for plug in filter(_continues_call, ways):
-        if plug.target != join:
-            feeding[place(plug.target)].add(place(plug.source))
-
     upstream = [
         {
             socket
