@@ -47,7 +47,7 @@ def _ends_other_steps(control: Control, step: ActiveCall, selector: Selector) ->
     """Return whether the cancellation of a step would end steps without its tags."""
     run_id = step.message.run_id
     receivers = control.store.tags.receivers(run_id)
-    own = {step.message.id}
+    own: set[str] = {step.message.id}
     own |= {
         id_ for tag, id_ in receivers if any(tagged_calls.matches(tag, term) for term in selector)
     }

@@ -32,7 +32,7 @@ from flowctl.model.networks.naming import leaves_network, plug_queue
 from flowctl.model.networks.words import words_for
 from flowctl.model.states import CallStatus, Desired
 from flowctl.model.summaries import AffectedWork
-from flowctl.planning import kept_pauses
+from flowctl.recipe.changes import kept_pauses
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import moves, renames
 from flowctl.services.control import Control

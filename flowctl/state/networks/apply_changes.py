@@ -30,8 +30,8 @@ from flowctl.model.networks.naming import plug_queue
 from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
 from flowctl.model.synonyms import current_of
 from flowctl.planning.desired_concurrency import is_serial
-from flowctl.planning.kept_pauses import Requests
 from flowctl.recipe.changes.diff import Change
+from flowctl.recipe.changes.kept_pauses import Requests
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import (
     delete,

@@ -23,7 +23,7 @@ from flowctl.model.addresses import (
 from flowctl.model.networks.flow import NetworkSpec, SocketSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.states import ACTIVE, CallStatus
-from flowctl.planning import kept_pauses
+from flowctl.recipe.changes import kept_pauses
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import meeting_plugs, moves, renamed_gathers, renames
 from flowctl.state.db.database import Database

@@ -36,7 +36,7 @@ def paused_names(database: Database, network: str) -> set[SocketName]:
 
 
 def processor_requests(database: Database, network: str) -> dict[str, Desired]:
-    """Return the `requests` of `planning/kept_pauses.py`."""
+    """Return the `requests` of `recipe/changes/kept_pauses.py`."""
     row = ProcessorRow
     inside = row.network == network
     statuses = select(database, [row.name, row.requested_status], inside)
