@@ -21,7 +21,6 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from decimal import Decimal
 from functools import lru_cache
-from itertools import chain
 from typing import Any, NamedTuple
 
 from flowctl.portable.formats.references import KEY, MARK, inline_json, is_reference
@@ -140,9 +139,9 @@ def _checksum(value_id: str, read: ReadValue) -> str:
         if len(start) <= _MOST_PARSED:
             return CHECKSUM_MARK + _fingerprint(bytes(start), is_named=False).resolved(read).digest
 
-    total = hashlib.sha256()
-    for part in chain([start], pieces):
-        total.update(part)
+    total = hashlib.sha256(start)
+    for piece in pieces:
+        total.update(piece)
     return CHECKSUM_MARK + total.hexdigest()[:32]
 
 

@@ -262,7 +262,7 @@ def reuse_key(
         withheld_ids = delayed_ids.union(run_statuses if options.delay else ())
         is_exact = claimed.is_compared or options.items is not None  # else a worker compares them
         if withheld_ids and not is_exact:
-            raise repeated_keys.uncompared(min(withheld_ids))
+            raise repeated_keys.uncompared(CallId(min(withheld_ids)))
         if socket.spec.queue.max_length and is_exact:
             # A reopened call is `QUEUED` even if the queue has refused its message.
             withheld_ids |= traffic.calls.dequeued_ids(ids) - set(to_reopen)

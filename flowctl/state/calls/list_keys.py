@@ -76,9 +76,9 @@ class ListKeys(Repository):
 
         taken = set(ids.values())
         for item in unmatched:
-            first = earlier.get(item.position or 0)
-            if first and first not in taken and ids[item] == item.item_id:
-                ids[item] = first
+            in_place = earlier.get(item.position or 0)
+            if in_place and in_place not in taken and ids[item] == item.item_id:
+                ids[item] = in_place
         return ids
 
     def _positions(self, network: str, item: KeyUse) -> Iterator[tuple[int, CallId]]:
