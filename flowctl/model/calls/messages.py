@@ -13,9 +13,8 @@ from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.portable.formats.masked_originals import ORIGINAL
 from flowctl.portable.tasks.durations import to_lifetime
-from flowctl.portable.tasks.list_keys import ListItems
 from flowctl.portable.tasks.sending import PRIORITIES as PRIORITIES
-from flowctl.portable.tasks.sending import describe_invalid_key, to_priority
+from flowctl.portable.tasks.sending import ListItems, describe_invalid_key, to_priority
 from flowctl.portable.tasks.tags import add_tags
 
 BROKER_REASONS = ("expired", "delivery_limit", "maxlen")

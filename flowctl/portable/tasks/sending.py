@@ -8,7 +8,6 @@ from contextlib import contextmanager
 from typing import Any, NamedTuple, NoReturn, TypeVar
 
 from flowctl import portable
-from flowctl.portable.tasks.list_keys import ListItems
 
 T = TypeVar("T")
 PRIORITIES = ("high", "normal", "low")
@@ -47,6 +46,21 @@ def check_key(key: str | None) -> None:
     check_key_type(key)
     if key and (problem := describe_invalid_key(key)):
         raise ValueError(problem)
+
+
+class ListItems:
+    """Counts the values of one list, which may be sent in several parts."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self._occurrences: dict[str, int] = {}
+
+    def add(self, digest: str) -> int:
+        """Count the next value by its `Fingerprint.digest`; return how many equal ones precede."""
+        earlier = self._occurrences.get(digest, 0)
+        self._occurrences[digest] = earlier + 1
+        self.count += 1
+        return earlier
 
 
 class Request(NamedTuple):

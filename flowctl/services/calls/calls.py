@@ -15,6 +15,7 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from datetime import timedelta
+from typing import TYPE_CHECKING
 
 from msgspec import Struct, structs
 
@@ -65,6 +66,9 @@ lazy from flowctl.services.values.payloads import store_payloads
 lazy from flowctl.services.values.sent_references import checked as checked_references
 lazy from flowctl.services.values.stored_fields import for_sender as stored_fields_for_sender
 
+if TYPE_CHECKING:
+    from flowctl.services.records.repeated_keys import KeyClaim
+
 QUEUED = "the call waits in its queue"
 NO_RECORD = "nothing is on record: the call waits in its queue, or its record is gone"
 """Replaces `QUEUED` for a call of another sender, which may have ended or never existed."""
@@ -91,7 +95,7 @@ class KeyCheck(Struct, frozen=True):
     to_send: Sequence[Message]
     cancelled: Sequence[CallId] = ()
     """The calls that a user has cancelled."""
-    claimed: repeated_keys.KeyClaim | None = None
+    claimed: KeyClaim | None = None
 
 
 def json_payload(text: str | bytes, *, argument: str = "") -> Payload:
@@ -240,7 +244,7 @@ def reuse_key(
     control.may_send(socket.network, socket.name)
     traffic = control.store.traffic
 
-    with keys.checking(control, options), suppress(StateDenied):
+    with keys.ignoring_outage() if options.tolerates_outage else suppress(StateDenied):
         ended = traffic.calls.ended_calls(ids)
         recipient = Recipient(socket.network, socket.name)
         cancelled_messages = traffic.cancels.find_cancelled(

@@ -7,7 +7,7 @@ that is used again needs another ID. `keys.present` leads from the first ID to t
 """
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 
 from flowctl.base.clock import within
 from flowctl.errors import StateDenied, StateUnavailable
@@ -25,19 +25,22 @@ _TIMEOUT = 2.0
 """Seconds that a send which `tolerates_outage` waits for the database."""
 
 
-@contextmanager
-def checking(control: Control, options: SendOptions) -> Iterator[None]:
-    """Surround the queries about the key of a send.
+def checking(control: Control, options: SendOptions) -> AbstractContextManager[None]:
+    """Surround the first queries about the key of a send.
 
     Without them, the send could overtake a delayed call, or be dropped with a cancelled one. So it
-    fails in an outage of the database. If it `tolerates_outage`, only the block ends.
+    fails in an outage of the database, unless it `tolerates_outage`.
     """
     if options.tolerates_outage:
-        with suppress(StateUnavailable), within(_TIMEOUT):
-            yield
-    else:
-        with needing_database(control, "a send with a key"):
-            yield
+        return ignoring_outage()
+    return needing_database(control, "a send with a key")
+
+
+@contextmanager
+def ignoring_outage() -> Iterator[None]:
+    """Leave the block if the database does not answer soon."""
+    with suppress(StateUnavailable), within(_TIMEOUT):
+        yield
 
 
 def latest_ids(
