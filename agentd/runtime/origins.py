@@ -7,7 +7,6 @@ call. In a shared executor, an interrupted call waits for its threads and jobs.
 
 from __future__ import annotations
 
-import logging
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -24,7 +23,6 @@ class Origin:
     """One attempt of a call."""
 
     has_ended = False
-    is_reported = False
 
     def __init__(self, call_id: str) -> None:
         self.call_id = call_id
@@ -165,20 +163,12 @@ def _noting_jobs(submit: Callable[..., Any]) -> Callable[..., Any]:
     return submit_and_note
 
 
-def may_act_for_running_call() -> bool:
-    """Return False in a thread or job that has outlived its call.
+def is_left_behind() -> bool:
+    """Return whether the present code has outlived the call that started it."""
+    origin = _present_work().origin
+    return origin is not None and origin.has_ended
 
-    Warn if the code may serve later calls.
-    """
-    origin, may_serve = _present_work()
-    if origin is None or not origin.has_ended:
-        return True
-    if may_serve and not origin.is_reported:
-        origin.is_reported = True
-        logging.getLogger("flowctl").warning(
-            "a daemon thread or asyncio task that call %s left behind sends as part of "
-            "this call, and only if this one succeeds; wait for it in its own call, "
-            "or start it in `on_start` if it serves all calls",
-            origin.call_id,
-        )
-    return may_serve
+
+def may_act_for_running_call() -> bool:
+    """Return False in a thread or job that has outlived its call, unless it may serve others."""
+    return not is_left_behind() or _present_work().may_serve

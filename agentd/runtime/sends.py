@@ -1,7 +1,7 @@
 """The calls that a function sends: they are collected, and reach the worker with its result.
 
 Two kinds leave at once, because no outcome decides on them: those of Django's `on_commit`, and
-those of background tasks between calls.
+those of background work that has outlived its call.
 
 `call` is the head of a CALL frame (`wire.py`). A send travels as a tuple of the fields of `Send` in
 `worker/call/sent_calls.py`, in their order; defaults at its end are omitted. The executor derives
@@ -21,7 +21,7 @@ from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.list_keys import item_key
 
 from .commit_hooks import is_after_commit
-from .origins import may_act_for_running_call
+from .origins import is_left_behind, may_act_for_running_call
 from .outcome_frames import report_collected
 from .running_call import own_call
 from .values import Fault, Outcome, encode, write_json
@@ -214,6 +214,8 @@ class Sends(sending.Dispatcher):
         """Add a message to the outcome of the running call, or send it at once."""
         if (call := self.own_call()) is None:
             return self._send_between_calls(request)
+        if is_left_behind() and not own_call():
+            return self._send_beside(call, request)
         if is_after_commit.get():
             return self._send_committed(call, [request])[0]
         return self._collect(call, request)
@@ -273,14 +275,24 @@ class Sends(sending.Dispatcher):
 
         return [self._collect(call, request) for request in requests]
 
+    def _send_beside(self, call: dict[str, Any], request: sending.Request) -> SentCall:
+        """Start a run for what an earlier call has left behind; the running call may fail."""
+        with nullcontext() if call["wire"].has_reader else self.requesting:
+            if self.own_call() is not call:
+                _refuse_outside_call(request)
+            return self._start_run(call["wire"], request)
+
     def _send_between_calls(self, request: sending.Request) -> SentCall:
         """Start a run for a background task of the event loop."""
-        from flowctl.portable.tasks.derived_ids import random_digits  # its imports take time
-
         is_in_loop = threading.current_thread() is threading.main_thread()
         if self.idle_wire is None or not is_in_loop or os.getpid() != self.pid:
             _refuse_outside_call(request)
-        no_call = {"id": random_digits(), "wire": self.idle_wire, "values": self._values}
+        return self._start_run(self.idle_wire, request)
+
+    def _start_run(self, wire: Wire, request: sending.Request) -> SentCall:
+        from flowctl.portable.tasks.derived_ids import random_digits  # its imports take time
+
+        no_call = {"id": random_digits(), "wire": wire, "values": self._values}
         try:
             return self._send_at_once(no_call, "", [request])[0]
         except _Refusal as refusal:

@@ -198,14 +198,22 @@ def test_a_pool_sends_for_each_call_that_uses_it(load: Any) -> None:
         (("leave",), ("resume",)),
     ],
 )
-def test_what_may_serve_later_calls_sends_with_a_warning(
+def test_what_may_serve_later_calls_sends_independently_of_them(
     load: Any, first: tuple[str, ...], second: tuple[str, ...]
 ) -> None:
     bench = load(HEAD + SENDS + LEFTOVERS, "run", "leave", "resume", place=PLACE)
     bench.call(*first)
-    frames = bench.call(*second)
-    assert "left behind sends as part of this call" in printed_text(frames, "warning")
-    assert len(frames[-1].head["sends"]) == 1
+    task, *value = second
+    body = json.dumps(next(iter(value), None)).encode()
+    bench.send(Kind.CALL, body, id="c2", task=task, content_type="application/json")
+
+    request = bench.next()
+    parent, (send,) = request.head["head"]
+    assert (request.kind, parent, send[0]) == (Kind.REQUEST, "", "tasks.other")
+    bench.send(Kind.CREDIT, number=request.head["number"], answer=None)
+    while (frame := bench.next()).kind is Kind.OUTPUT:
+        pass
+    assert (frame.kind, frame.head.get("sends")) == (Kind.DONE, None)
 
 
 @pytest.mark.slow
