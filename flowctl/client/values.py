@@ -31,11 +31,11 @@ from flowctl.portable.formats.written_numbers import (
 )
 from flowctl.portable.tasks.durations import to_delay, to_seconds
 from flowctl.portable.tasks.sending import Request
-from flowctl.portable.tasks.signatures import schema_text
 from flowctl.services.control import Control
 lazy from flowctl.portable.formats.snapshots import snapshot
 lazy from flowctl.portable.formats.value_files import placeholder
 lazy from flowctl.portable.tasks.compositions import refuse_endless
+lazy from flowctl.portable.tasks.signatures import schema_text
 lazy from flowctl.services.calls import json_text
 lazy from flowctl.services.values import payloads
 
