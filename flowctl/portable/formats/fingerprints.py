@@ -149,7 +149,7 @@ def _fingerprint(body: bytes, *, is_named: bool) -> Fingerprint:
     stored: list[str] = []
     marks: list[Any] = []
     try:
-        value = _normal(json.loads(body, parse_float=_number), stored, marks)
+        value = _normal(_parse(body), stored, marks)
         whole = bare = _hash_of_value(value)
         if is_named and isinstance(value, dict) and len(value) <= 1:
             bare = _hash_of_value(next(iter(value.values()), None))
@@ -165,6 +165,13 @@ def _number(text: str) -> object:
         return number
     sign, digits, _ = Decimal(text).as_tuple()
     return sign, "".join(map(str, digits)).rstrip("0"), Decimal(text).adjusted()
+
+
+_DECODER = json.JSONDecoder(parse_float=_number)
+
+
+def _parse(body: bytes) -> Any:
+    return _DECODER.decode(body.decode(errors="surrogatepass"))
 
 
 def _normal(value: Any, stored: list[str], marks: list[Any]) -> Any:
@@ -190,7 +197,7 @@ def _normal_object(value: dict[str, Any], stored: list[str], marks: list[Any]) -
             name: _normal(value[name], stored, marks) for name in sorted(value) if name != UNSET
         }
     if (content := inline_json(value)) is not None:
-        return _normal(json.loads(content, parse_float=_number), stored, marks)
+        return _normal(_parse(content), stored, marks)
 
     if value[KEY]:
         checksum = str(value.get(_CHECKSUM))
