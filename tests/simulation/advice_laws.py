@@ -22,11 +22,11 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import earlier_replays, failed_calls, run_states
 from flowctl.services.runs.run_waits import WaitReader
 from tests.simulation.compositions import Failed
-from tests.simulation.descent import Unspecified
 from tests.simulation.graph import Flow
 from tests.simulation.interpreter import Interpreter
 from tests.simulation.laws import Violation
 from tests.simulation.trial import Trial
+from tests.simulation.unspecified import Unspecified
 from tests.support import advice
 
 if TYPE_CHECKING:

@@ -12,8 +12,8 @@ from itertools import pairwise
 from typing import Any, NamedTuple
 
 from tests.simulation import values
-from tests.simulation.descent import Gathered, Unspecified
 from tests.simulation.graph import GUARDS, OPTIONS, Flow, Node, Part
+from tests.simulation.unspecified import Cause, TooLong, Unspecified
 from tests.simulation.values import Arguments
 
 Path = tuple[int, ...]
@@ -79,7 +79,7 @@ class Failed(NamedTuple):
         """Return that of any failed step."""
         found = [step.description() for step in self.steps]
         if len(set(map(values.text, found))) > 1:
-            raise Unspecified("which of several failed steps is described")
+            raise Unspecified("which of several failed steps is described", Cause.BRANCHES)
         return found[0]
 
 
@@ -170,7 +170,7 @@ class Composition:
         self._called = []
         self.outcome = self._part(self._root, self._value, _Place(self._value))
         if isinstance(self.outcome, Failed) and self.outcome.is_waiting:
-            raise Unspecified("a step that never ends has no deadline")
+            raise TooLong("a step that never ends has no deadline")
         return self._called
 
     def ended_by(self, final: StepCall) -> list[StepCall]:
@@ -354,7 +354,5 @@ def _branches_of(part: Part, value: Any) -> list[tuple[Part, Any]]:
     (repeated,) = part.parts
     if part.form == "map":
         return [(repeated, item) for item in values.items(value, part.size)]
-    if not isinstance(value, list) or isinstance(value, Gathered):
-        raise Unspecified("a segment of what is no list with one order")
     starts = range(0, len(value), part.size)
     return [(repeated, value[start : start + part.size]) for start in starts]

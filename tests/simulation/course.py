@@ -12,12 +12,12 @@ from flowctl.errors import FlowError, RecipeError
 from flowctl.services.control import Control
 from tests.simulation import advice_laws, cover_laws, laws, overlap_laws, records, restart_laws
 from tests.simulation.composition_laws import CompositionLaws
-from tests.simulation.descent import Unspecified
 from tests.simulation.disturbances import Disturbances
 from tests.simulation.endings import Endings, refused_letters
 from tests.simulation.event_laws import EventLaws
 from tests.simulation.extensions import ENDINGS
 from tests.simulation.graph import Flow
+from tests.simulation.guarantee_laws import GuaranteeLaws
 from tests.simulation.interpreter import Expected, Interpreter
 from tests.simulation.key_laws import KeyLaws
 from tests.simulation.laws import Violation
@@ -32,6 +32,7 @@ from tests.simulation.state_laws import StateLaws
 from tests.simulation.summary_laws import SummaryLaws
 from tests.simulation.time_laws import TimeLaws
 from tests.simulation.trial import Observed, Trial, apply
+from tests.simulation.unspecified import Cause, Unspecified
 from tests.simulation.wait_laws import WaitLaws
 
 _INTERRUPTED = "a crash has failed a call with `at_most_once`"
@@ -104,6 +105,7 @@ def run(runtime: Runtime, flows: Sequence[Flow]) -> list[Outcome]:
     for course in courses:
         if not (course.follows_advice or course.restarts_keys):
             course.check_first_rest()
+        course.check_guarantees()
     going = [course for course in courses if course.continues]
     if any(course.trial.flow.ending == "unstream" for course in going):
         apply(runtime.control, documents(list(map(repaired, flows)), runtime.layout))
@@ -118,9 +120,11 @@ def run(runtime: Runtime, flows: Sequence[Flow]) -> list[Outcome]:
         runtime.come_to_rest(trials)
     for course in going:
         course.check_second_rest()
+        course.check_guarantees()
     for course in courses:
         with course.noting_errors():
             course.check_sequel()
+            course.check_used_key()
         course.outcome.operations = course.trial.operations
     return [course.outcome for course in courses]
 
@@ -145,6 +149,7 @@ class _Course:
         self._state_laws = StateLaws(runtime, self.trial)
         self._limit_laws = LimitLaws(runtime, self.trial)
         self.trial.watchers += [self._state_laws.after_step, self._limit_laws.after_step]
+        self._guarantees = GuaranteeLaws(runtime.control, self.trial)
         self._wait_laws = WaitLaws(runtime, self.trial)
         self._keys = RepeatedKeys(self.trial, self.outcome.violations)
         self.trial.watchers += [self._wait_laws.after_step, self._keys.after_step]
@@ -177,10 +182,12 @@ class _Course:
         )
         try:
             if self.trial.has_forgotten_key:
-                raise Unspecified("retention has deleted a key before its repeat arrived")
+                raise Unspecified(
+                    "retention has deleted a key before its repeat arrived", Cause.STORAGE
+                )
             if self._was_interrupted:
                 self.continues = flow.ending == "retry"
-                raise Unspecified(_INTERRUPTED)
+                raise Unspecified(_INTERRUPTED, Cause.CRASH)
             self.trial.refuse_expired_duplicates(observed)
             expected = self._interpreter.run(sends)
         except Unspecified as reason:  # otherwise only after an expiry
@@ -215,17 +222,34 @@ class _Course:
             yield from TimeLaws(trial, expected, found).violations()
             yield from cover_laws.violations(self._runtime.control, trial)
 
+    def check_guarantees(self) -> None:
+        """Check the laws that hold whether or not the result is specified."""
+        found = self._guarantees.at_rest()
+        self.outcome.violations += [item for item in found if item not in self.outcome.violations]
+
+    def check_used_key(self) -> None:
+        """It comes last, because a send that is accepted changes the result."""
+        if self.outcome.violations or not self._runtime.has_steps:
+            return
+
+        self.trial.watchers.clear()
+        if send := self._guarantees.send_with_used_key():
+            self._runtime.come_to_rest([self.trial])
+            self.outcome.violations += self._guarantees.after_used_key(send)
+
     def check_sequel(self) -> None:
         flow, outcome = self.trial.flow, self.outcome
         if self.follows_advice:
             self.trial.watchers.clear()
             follower = advice_laws.Follower(self._runtime, self.trial)
             outcome.violations += follower.violations()
+            self.check_guarantees()
             outcome.followed = follower.followed
         elif self.restarts_keys:
             self.trial.watchers.clear()
             restarts = restart_laws.Restarts(self._runtime, self.trial)
             outcome.violations += restarts.violations()
+            self.check_guarantees()
             outcome.restarted = len(restarts.replaced)
         elif flow.is_extended and not (flow.cluster or outcome.violations or outcome.unspecified):
             self.trial.watchers.clear()
@@ -255,9 +279,11 @@ class _Course:
             return
         try:
             if self.trial.has_forgotten_failures:
-                raise Unspecified("retention has deleted a failure that an error plug took")
+                raise Unspecified(
+                    "retention has deleted a failure that an error plug took", Cause.STORAGE
+                )
             if self._was_interrupted:
-                raise Unspecified(_INTERRUPTED)
+                raise Unspecified(_INTERRUPTED, Cause.CRASH)
             self.trial.refuse_later_expiries(observed)
             expected = self._interpreter.retry()
             found = [

@@ -1,9 +1,9 @@
 """Calls, messages and forks: "Plugs and positions" and "Joins" of docs/reference/flows.md."""
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
-from itertools import islice, permutations
+from dataclasses import dataclass, field
+from functools import cache
+from itertools import islice
 from typing import Any, NamedTuple
 
 from tests.simulation.graph import Flow, Node, Plug
@@ -11,10 +11,8 @@ from tests.simulation.values import Arguments
 
 FAILED = -1
 """The index of a step over an error plug."""
-
-
-class Unspecified(Exception):
-    """The page leaves the result open: it depends on the order of delivery, or no rule covers it."""
+PAIR = "pair"
+"""The kind of the stand-ins in `Call.pairs`."""
 
 
 @dataclass(eq=False)
@@ -25,6 +23,13 @@ class Call:
     run: int
     passed: int = 0
     """The values that its stream has passed on."""
+    way: Way = ()
+    late: frozenset[object] = frozenset()
+    """The gathers and joins that have continued without it."""
+    taken: dict[int | None, list[Plug]] = field(default_factory=dict)
+    """The plugs of its output, or of each value of a generator."""
+    pairs: list[Call] | None = None
+    """If it pairs the values for the branches that they choose: a stand-in for each fork."""
 
 
 class Step(NamedTuple):
@@ -36,12 +41,16 @@ class Step(NamedTuple):
 
 Descent = tuple[Step, ...]
 Position = tuple[Step, ...]
+Way = tuple[tuple[int, str], ...]
+"""The index and the plug of each message before one. It sorts the values of a gather or join."""
 
 
 class Message(NamedTuple):
     value: Any
     descent: Descent
     run: int
+    way: Way = ()
+    late: frozenset[object] = frozenset()
 
 
 class Gathered(list[Any]):
@@ -62,23 +71,41 @@ def position(descent: Descent, scope: Step) -> Position:
     return tuple(step for step in below if step.index not in (None, FAILED))
 
 
-def merged(messages: Sequence[Message]) -> Descent:
-    """Return the descent of the call of a join."""
+def place_of(descent: Descent, scope: Step) -> tuple[int, ...]:
+    """Return the position as numbers. The call of a join has the deepest position of its values."""
+    places = [
+        (*place_of(step.call.descent, scope), step.index)
+        for step in position(descent, scope)
+        if is_within(step.call.descent, scope)
+    ]
+    if not scope.call.node.routes:  # values that choose their branches have no position
+        places += [(step.index,) for step in position(descent, scope) if step.call is scope.call]
+    return min(places, key=lambda place: (-len(place), place), default=())
+
+
+def merged(messages: Sequence[Message], corners: set[str]) -> Descent:
+    """Return the descent of the call of a join; of two positions of one generator, it has the first."""
     indexes: dict[Call, int | None] = {}
     for step in (step for message in messages for step in message.descent):
-        known = indexes.get(step.call)
-        if None not in (known, step.index) and known != step.index:
-            raise Unspecified("a join of two positions of one generator")
-        indexes[step.call] = step.index if known is None else known
+        known = {indexes.get(step.call), step.index} - {None}
+        if len(known) > 1:
+            corners.add("a join of two positions of one generator")
+        indexes[step.call] = min(known, default=None)
     return tuple(Step(*item) for item in indexes.items())
 
 
 class Forks:
     """Finds the fork of a value in a join."""
 
-    def __init__(self, flow: Flow) -> None:
+    def __init__(self, flow: Flow, corners: set[str]) -> None:
         self._flow = flow
+        self._corners = corners
         self._reached = {plug: flow.reach([plug]) for plug in flow.plugs}
+        self._joins_runs = cache(flow.joins_runs)
+
+    def joins_runs(self, join: Node) -> bool:
+        """Return whether the rule of a join asks for values of different runs."""
+        return self._joins_runs(join.name)
 
     def find(self, join: Node, descent: Descent) -> Step | None:
         """Return the outermost fork, with an index if that position is a separate fork."""
@@ -87,28 +114,63 @@ class Forks:
         if not pairs_by_descent or not plugged >= set(join.parameters) - set(join.optional):
             return None
         found = list(islice(self._forks_in(descent, join, plugged), 1))
-        for step in descent if found else ():
-            is_related = step.call is found[0].call or any(
-                is_within(one.descent, Step(other)) for one, other in permutations((step.call, found[0].call))
-            )  # fmt: skip
-            if not is_related and any(self._forks_in((step,), join, plugged)):
-                raise Unspecified("a value that descends from two forks of one join")
+        if found and self.others(join, descent, found[0]):
+            self._corners.add("a value descends from two forks of one join")
         return found[0] if found else None
+
+    def others(self, join: Node, descent: Descent, fork: Step) -> list[Step]:
+        """Return the further forks of a value that a join by arrival or by a field has made."""
+        plugged = {plug.argument for plug in self._flow.entering(join.name)}
+        unrelated = [
+            step
+            for step in descent
+            if step.call is not fork.call
+            and not is_within(step.call.descent, Step(fork.call))
+            and not is_within(fork.call.descent, Step(step.call))
+        ]
+        return list(self._forks_in(tuple(unrelated), join, plugged))
 
     def _forks_in(self, descent: Descent, join: Node, plugged: set[str]) -> Iterator[Step]:
         for step in descent:
             node = step.call.node
-            if self._has_fork_before_gather(node, join, plugged):
+            if node.kind == PAIR:
+                yield step
+            elif node.routes and self.is_fork(node, join):
+                self._corners.add("a generator that chooses branches is a fork")
+                yield from [Step(step.call)] if step.call.pairs is None else ()
+            elif self._has_fork_before_gather(node, join, plugged):
                 yield Step(step.call)
             elif self._forks(self._flow.leaving(node.name), join, plugged):
                 always = self._flow.leaving(node.name, "result")
                 is_chosen = node.kind in ("router", "chooser")
                 if is_chosen or step.index == FAILED or not self._forks(always, join, plugged):
-                    raise Unspecified("a fork whose plugs do not all get a message")
+                    self._corners.add("a fork whose plugs do not all get a message")
+                    if not self._has_forked(step, join, plugged):
+                        continue
                 if node.kind != "generator":
                     yield Step(step.call)
                 elif step.index is not None:
                     yield step
+
+    def is_fork(self, node: Node, join: Node) -> bool:
+        """Return whether the plugs of a socket separate the branches of a join."""
+        plugged = {plug.argument for plug in self._flow.entering(join.name)}
+        return self._forks(self._flow.leaving(node.name, "result"), join, plugged)
+
+    def _has_forked(self, step: Step, join: Node, plugged: set[str]) -> bool:
+        """Return whether an output has gone to all branches; without a rule, one may do."""
+        if step.index == FAILED:
+            return False
+        taken = step.call.taken.get(step.index, ())
+        offered = self._flow.leaving(step.call.node.name, "result", "reject")
+        has_chosen = self.filled(taken, join) < self.filled(offered, join)
+        is_default = not self._flow.join_rule(join.name).keys() - {"timeout"}
+        return self._forks(taken, join, plugged) or (is_default and has_chosen)
+
+    def filled(self, plugs: Iterable[Plug], join: Node) -> frozenset[str]:
+        """Return the arguments of a join that some plugs lead to."""
+        reached = (plug for first in plugs for plug in self._reached[first])
+        return frozenset(plug.argument for plug in reached if plug.target == join.name)
 
     def ends_behind(self, first: Plug, descent: Descent) -> set[Plug | str]:
         """Return the gathers, and the sockets of the joins, that a descent is inside of and that a plug leads to."""
@@ -136,49 +198,3 @@ class Forks:
             if any(self._forks(flow.leaving(name), join, plugged) for name in before):
                 return True
         return False
-
-
-def pair(
-    join: Node, fork: Step, arrived: dict[str, list[Message]]
-) -> tuple[list[dict[str, Message]], list[Message]]:
-    """Return the calls of a join whose fork is complete, and the values that fail as `incomplete`."""
-    if not arrived or set(join.parameters) - set(join.optional) - arrived.keys():
-        return [], []
-    single: dict[str, Message] = {}
-    several: dict[str, dict[tuple[Any, ...], list[Message]]] = {}
-    for name, messages in arrived.items():
-        by_position = defaultdict(list)
-        for message in messages:
-            by_position[tuple(s.index for s in position(message.descent, fork))].append(message)
-        if list(by_position) == [()] and len(messages) == 1:
-            single[name] = messages[0]
-        else:
-            several[name] = by_position
-    if not several:
-        return [single], []
-    if len(several) == 1:
-        (name,) = several
-        return [{**single, name: message} for message in arrived[name]], []
-    calls, incomplete = _pair_positions(join, several)
-    return [single | call for call in calls], incomplete
-
-
-def _pair_positions(
-    join: Node, several: dict[str, dict[tuple[Any, ...], list[Message]]]
-) -> tuple[list[dict[str, Message]], list[Message]]:
-    places = sorted({place for own in several.values() for place in own})
-    if len({len(place) for place in places}) > 1:
-        raise Unspecified("positions of different depth in a join")
-    calls, incomplete = [], []
-    for place in places:
-        found = {name: own[place] for name, own in several.items() if place in own}
-        if any(len(messages) > 1 for messages in found.values()):
-            raise Unspecified("the order in which the values of branches that meet are paired")
-        if len(found) == len(several):
-            calls.append({name: messages[0] for name, messages in found.items()})
-            continue
-        is_gap = any(max(own) > place for own in several.values() if place not in own)
-        if is_gap or join.optional or len(found) > 1:
-            raise Unspecified("a position that lacks a value, but not of a shorter generator")
-        incomplete += next(iter(found.values()))
-    return calls, incomplete

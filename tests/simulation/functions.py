@@ -3,7 +3,7 @@
 import json
 import time
 from collections.abc import Callable, Collection, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from math import inf
 from pathlib import Path
@@ -74,6 +74,10 @@ class Attempt:
     parent: str = ""
     is_scheduled: bool = False
     """These three are from its context."""
+    runs: list[str] = field(default_factory=list)
+    """Those of the values in its input."""
+    sent: str = ""
+    """The value that it sends to other tasks, if it does."""
 
 
 def called_at(attempt: Attempt, attempts: list[Attempt]) -> float:
@@ -126,7 +130,7 @@ class Function:
         self._node = Node(**fields)
 
     def task(self, context: Any, arguments: Arguments, batch: int = 1, cause: str = "") -> Any:
-        output = values.result(self._node, arguments)
+        output = _of_run(values.result(self._node, arguments), context)
         if returned := values.returned(self._node, arguments):
             self._attempt(context, arguments, [], cause=cause)
             return self._called.compose(returned, output)
@@ -145,7 +149,7 @@ class Function:
 
     def sender(self, context: Any, arguments: Arguments, targets: list[Any]) -> Any:
         """Send the result before the attempt can fail; each target is a task and the names of its options."""
-        output = values.result(self._node, arguments)
+        output = _of_run(values.result(self._node, arguments), context)
         for target, names in targets:
             if names:
                 _send_with_options(target, names, output, key=context.call_id)
@@ -170,7 +174,8 @@ class Function:
 
     def generator(self, context: Any, arguments: Arguments) -> Iterator[Any]:
         fails = self._fails(context, arguments)
-        outputs = values.yielded(self._node, arguments, is_broken=fails)
+        yielded = values.yielded(self._node, arguments, is_broken=fails)
+        outputs = [_of_run(value, context) for value in yielded]
         start = surroundings.now()
         yield from outputs[: self._node.fails_after] if fails else outputs
         if fails:
@@ -191,7 +196,7 @@ class Function:
 
     def listing(self, context: Any, arguments: Arguments) -> Any:
         self._attempt(context, arguments, [])
-        return values.yielded(self._node, arguments)
+        return [_of_run(value, context) for value in values.yielded(self._node, arguments)]
 
     def chooser(self, context: Any, arguments: Arguments, routes: dict[str, bool]) -> Any:
         output = self.task(context, arguments)
@@ -247,12 +252,18 @@ class Function:
             number=context.attempt,
             parent=context.parent,
             is_scheduled=context.due_at is not None,
+            runs=values.runs_of(arguments),
+            sent=values.text(values.result(self._node, arguments)),
         )
         self._ledger.append(attempt)
         if self._node.stalls and not self._ledger.repair_mark.exists():
             surroundings.stall()
         if fails:
             raise (StepError if self._node.is_step else DrawnError)(attempt.input)
+
+
+def _of_run(value: dict[str, Any], context: Any) -> dict[str, Any]:
+    return value | {"run": context.run_id}
 
 
 def _send_with_options(target: Any, names: tuple[str, ...], value: Any, key: str) -> None:

@@ -8,13 +8,15 @@ from random import Random
 from typing import Any
 
 from tests.simulation.composition_grammar import add_compositions
-from tests.simulation.descent import Unspecified
 from tests.simulation.graph import FAR, HOME, INNER, Flow, Node, Plug, Send
 from tests.simulation.interpreter import Interpreter
 from tests.simulation.options import add_options
+from tests.simulation.unspecified import TooLong, Unspecified
 
 DEPTH = 3
 MOST_SOCKETS = 16
+MOST_CALLS = 120
+"""Larger flows take too long."""
 MOST_STEPS = 30
 """Of all compositions of a flow together."""
 _COMPOSING = 0.55
@@ -66,12 +68,37 @@ def count_steps(flow: Flow) -> int:
 
 
 def is_specified(flow: Flow) -> bool:
-    """Return whether the page gives one result for a flow, before any retry."""
+    """Return whether a flow is small enough, and has one result before any retry.
+
+    Only a flow that was drawn for its `corners` may have any, so that other seeds keep their flows.
+    """
+    found = corners_of(flow)
+    return found is not None and (bool(flow.corners) or not found)
+
+
+def corners_of(flow: Flow) -> set[str] | None:
+    """Return the rare rules that decide the result; None if there is no single result."""
+    sends = flow.sends * (SCHEDULED_RUNS if flow.scheduled else 1)
     try:
-        Interpreter(flow).run(flow.sends * (SCHEDULED_RUNS if flow.scheduled else 1))
-    except Unspecified:
-        return False
-    return True
+        return Interpreter(flow, most_calls=MOST_CALLS).run(sends).corners
+    except TooLong, Unspecified:
+        return None
+
+
+def draw_corner(seed: int) -> Flow:
+    """Return the first flow of a seed whose result depends on a rare rule."""
+    for attempt in count():
+        random = Random(f"corner/{seed}/{attempt}")
+        shapes = _Shapes(seed, random)
+        if seed % 7 == 3:
+            flow = shapes.around_chosen_pairs()
+        else:
+            flow = shapes.around_choice() if random.random() < 0.1 else shapes.whole()
+        if len(flow.nodes) <= MOST_SOCKETS:
+            add_options(flow, random)
+            if found := corners_of(flow):
+                return replace(flow, corners=tuple(sorted(found)))
+    raise AssertionError
 
 
 class _Shapes:
@@ -104,6 +131,20 @@ class _Shapes:
             self._task(self._joined([ends, self._join_behind_choice(ends)], {}))
         else:
             self._task(self._join_behind_choice(ends))
+        self._flow.sends += [Send(self._entries[0], number) for number in range(2)]
+        return self._flow
+
+    def around_chosen_pairs(self) -> Flow:
+        """Return a flow in which the generator that chooses is the fork itself."""
+        ends = self._entry()
+        outer = self._generator(ends) if self._chance(0.3) else None
+        generator = self._generator(_ends(outer) if outer else ends)
+        generator.table, generator.routes = self._table(1, 3, 4, 5), ("a", "b")
+
+        branches = [self._task(_ends(generator, route=route)) for route in "ab"]
+        branches = [self._gate(own, 0) if self._chance(0.4) else own for own in branches]
+        (joined,) = self._joined(branches, {})
+        self._task([self._gathered(joined, outer) if outer else joined])
         self._flow.sends += [Send(self._entries[0], number) for number in range(2)]
         return self._flow
 
@@ -195,8 +236,8 @@ class _Shapes:
         return [self._gathered(self._single(ends)[0], generator)]
 
     def _gathered(self, end: Plug, generator: Node) -> Plug:
-        policy = self._random.choice(("", "wait", "wait", "fail", "omit"))
-        return replace(end, gather=generator.name, keys={"on_failure": policy} if policy else {})
+        policy = self._random.choice(("omit_items", "wait", "wait", "fail", "omit"))
+        return replace(end, gather=generator.name, keys={"on_failure": policy})
 
     def _gather(self, ends: Ends, depth: int) -> Ends:
         return self._task(self._gathering(self._generator(ends), depth))

@@ -106,6 +106,19 @@ class Node:
         return bool(self.steps)
 
     @property
+    def socket(self) -> str:
+        """Its processor and name, as far as they decide the order of plugs."""
+        is_typed = self.kind in ("gate", "router", "approval", "schema", "data")
+        processor = self.kind if is_typed else self.processor
+        prefix = "sub-" if self.network == INNER else ""
+        return f"{self.name}.start" if self.steps else f"{prefix}{processor}.{self.name}"
+
+    @property
+    def has_function(self) -> bool:
+        """Whether its calls write to the ledger."""
+        return not (self.steps or self.kind in ("approval", "schema", "data", "program"))
+
+    @property
     def records_all(self) -> bool:
         """Whether the `track` of its processor omits no records."""
         return self.processor not in ("errors", "none")
@@ -198,6 +211,8 @@ class Flow:
     """None for a local run."""
     repeats_keys: bool = False
     """Whether the sends with a key are also repeated later; see `repeated_keys.py`."""
+    corners: tuple[str, ...] = ()
+    """The rare rules for which it was drawn; see `Expected.corners`."""
     is_extended: bool = False
     """Whether `extensions.py` has changed it; then the laws also compare all that flowctl reports about it."""
 
@@ -212,6 +227,15 @@ class Flow:
 
     def entering(self, name: str) -> list[Plug]:
         return [plug for plug in self.plugs if plug.target == name]
+
+    def order_of(self, plug: Plug) -> str:
+        """Return a text that sorts the plugs from one socket as their names in the recipe do."""
+        source, target = self.nodes[plug.source], self.nodes[plug.target]
+        if plug.route and source.kind in ("chooser", "generator"):
+            return f"{source.name}-{target.name}-{plug.route}"
+        if "wait" in target.keys:
+            return f"{target.name}-{plug.argument}"
+        return f"{source.socket}-{target.socket}.{plug.argument}"
 
     def is_link(self, plug: Plug) -> bool:
         """Return whether a plug connects two running networks."""
@@ -233,6 +257,24 @@ class Flow:
                 if plug not in ends:
                     waiting += self.leaving(plug.target)
         return found
+
+    def join_rule(self, name: str) -> dict[str, Any]:
+        """Return the key `join` of a socket; one without a fork must state a rule."""
+        rule = self.nodes[name].join
+        arguments = {plug.argument for plug in self.entering(name)} - {""}
+        if rule.keys() - {"timeout"} or len(arguments) < 2:
+            return rule
+
+        for source in self.nodes:
+            reached = self.reach(self.leaving(source), self.entering(name))
+            if arguments <= {plug.argument for plug in reached if plug.target == name}:
+                return rule
+        return rule | {"mode": "fork_or_zip"}
+
+    def joins_runs(self, name: str) -> bool:
+        """Return whether the rule of a socket asks for values of different runs."""
+        rule = self.join_rule(name)
+        return rule["by"] != "run" if "by" in rule else "mode" in rule
 
     @property
     def records_all(self) -> bool:

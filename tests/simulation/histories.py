@@ -116,6 +116,7 @@ class _InterruptedRuntime(local.LocalRuntime):
         trial.has_forgotten_records = self._operations.has_forgotten_records
         trial.has_forgotten_failures = self._operations.has_forgotten_failures
         trial.has_forgotten_key = self._operations.has_forgotten_key
+        trial.forgotten_calls = self._operations.forgotten_calls
         trial.forgotten_runs = self._operations.forgotten_runs
         trial.released_retries = self._operations.released_retries
         return True

@@ -76,7 +76,7 @@ def beside_rejections(flow: Flow) -> set[str]:
 def _adapts(flow: Flow, node: Node) -> bool:
     """Return whether a socket runs because of a loss, or without a lost value."""
     for plug in flow.entering(node.name):
-        omits = plug.gather and plug.keys.get("on_failure", "omit") == "omit"
+        omits = plug.keys.get("on_failure") in ("omit", "omit_items")
         if omits or plug.on in ("error", "request"):  # an approval asks again after an undo
             return True
     return len(node.parameters) > 1 or "debounce" in node.keys or node.diverges

@@ -2,36 +2,40 @@
 
 Calls run at once. Gathers, joins and debounces collect their values, and are decided in the order of the plugs, when
 all that comes before them is at rest. `compositions.py` evaluates compositions and canvases.
-`Unspecified` is raised where the page allows several results.
+`Unspecified` is raised where no engine could give one result.
 """
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass, field
+from math import inf
 from typing import Any, NamedTuple
 
 from tests.simulation import values
+from tests.simulation.collectors import Collector
 from tests.simulation.compositions import Composition, Failed, StepCall, of_canvas
 from tests.simulation.descent import (
     FAILED,
+    PAIR,
     Call,
     Descent,
     Forks,
     Gathered,
     Message,
     Step,
-    Unspecified,
     is_within,
     merged,
-    pair,
+    place_of,
     position,
 )
 from tests.simulation.graph import Flow, Node, Part, Plug, Send
+from tests.simulation.pairing import Stop, pair
+from tests.simulation.unspecified import Cause, TooLong, Unspecified
 from tests.simulation.values import Arguments
 
-MOST_CALLS = 120
-"""Larger flows take too long."""
+_SERVED = "a wait before a gather or join that an error plug has served"
+_NOT_RETRIED = ("incomplete", "segment")
 
 
 class Choice(NamedTuple):
@@ -82,27 +86,8 @@ class Expected:
     must_wait: set[str] = field(default_factory=set)
     may_wait: set[str] = field(default_factory=set)
     """Sockets with a gather or join that has not ended, also one that holds no value."""
-
-
-@dataclass(eq=False)
-class Collector:
-    """A gather for one call of its generator, or a join for one fork or key."""
-
-    node: Node
-    scope: Step | None
-    plug: Plug | None = None
-    """That of a gather."""
-    arrived: dict[str, list[Message]] = field(default_factory=lambda: defaultdict(list))
-    verdicts: list[tuple[str, Call | None]] = field(default_factory=list)
-    """For each lost call: wait, fail, omit, skip or handled; and the call if it can be retried."""
-    state: str = "open"
-    """open, failed or ended."""
-
-    def has(self, *verdicts: str) -> bool:
-        return any(verdict in verdicts for verdict, _ in self.verdicts)
-
-    def messages(self) -> list[Message]:
-        return [message for own in self.arrived.values() for message in own]
+    corners: set[str] = field(default_factory=set)
+    """The rare rules that have applied. The kind `corners` draws flows for them."""
 
 
 class Interpreter:
@@ -116,44 +101,58 @@ class Interpreter:
         flow: Flow,
         started: Counter[tuple[str, str]] | None = None,
         interrupted: Collection[tuple[str, str]] = (),
+        most_calls: float = inf,
     ) -> None:
+        self._most_calls = most_calls
         self._interrupted = interrupted
         self._flow = flow
         self._started = started
         self._admitted: Counter[tuple[str, str]] = Counter()
-        self._forks = Forks(flow)
         self._expected = Expected()
+        self._corners = self._expected.corners
+        self._forks = Forks(flow, self._corners)
+        self._plain_forks = Forks(flow, set())
+        self._stops: dict[tuple[str, Step], list[Stop]] = defaultdict(list)
+        """By the socket of a join and its fork."""
         self._collectors: dict[Any, Collector] = {}
         self._debounced: dict[str, list[Call]] = defaultdict(list)
         self._committed: list[Call] = []
         self._failed: list[Call] = []
+        self._failing_again: list[tuple[Call, str]] = []
+        """The calls whose retry has the same failure, with its type."""
+        self._timed_out: list[tuple[Call, str, Message]] = []
+        """The values that a retry returns to their join, with their call and argument."""
         self._compositions: dict[Call, Composition] = {}
         self._is_repaired = False
         self._open_retry = ""
-        """Why the result of a retry is unspecified."""
+        """What a retry leaves to the order of arrival."""
         self._calls = 0
 
     def run(self, sends: Sequence[Send]) -> Expected:
         """Return the state after some sends."""
         for run, send in enumerate(sends):
             node = self._flow.nodes[send.target]
-            arguments = {"x": values.first_value(send.number, send.padding)}
-            if send.form == "optional":
-                arguments["extra"] = True
-            self._admit(
-                Call(node, arguments, (), run), can_expire=send.expires or _has_ttl(node.keys)
-            )
+            call = Call(node, values.sent_arguments(send), (), run)
+            self._admit(call, can_expire=send.expires or _has_ttl(node.keys))
         return self._rest()
 
     def retry(self) -> Expected:
         """Return the state after a repair and `flowctl errors retry --all`."""
         self._is_repaired = True
-        for collector in self._collectors.values():
-            if collector.state != "ended" and collector.has("omit", "skip", "handled"):
-                self._open_retry = "a retried value races with the end of what did not wait for it"
-            collector.verdicts = [item for item in collector.verdicts if item[1] is None]
         if self._open_retry:
-            raise Unspecified(self._open_retry)
+            raise Unspecified(self._open_retry, Cause.ARRIVAL)
+
+        for collector in self._collectors.values():
+            collector.verdicts = [
+                (verdict, call)
+                for verdict, call in collector.verdicts
+                if call is None or verdict not in ("wait", "fail")
+            ]
+
+        for call, kind in self._failing_again[:]:
+            self._fail(call, kind, is_final=True)
+        for call, argument, message in self._timed_out[:]:
+            self._arrive_at_join(call.node, argument, message._replace(late=call.late), again=True)
         failed, self._failed = self._failed, []
         for call in failed:
             if call in self._compositions:
@@ -194,10 +193,70 @@ class Interpreter:
             routes = set(values.choose(call.node.table, call.arguments)) or {"unmatched"}
         elif call.node.routes and on == "result":
             routes = {values.choose(call.node.routes, value)}
-        for plug in self._flow.leaving(call.node.name, on):
-            if plug.route in routes:
-                kept = descent if self._flow.keeps_descent(plug) else ()
-                self._deliver(plug, Message(value, kept, call.run))
+        taken = [plug for plug in self._flow.leaving(call.node.name, on) if plug.route in routes]
+        if on == "result" and call.pairs is not None:
+            descent += (Step(self._pair_of(call, taken)),)
+        if on in ("result", "reject"):
+            call.taken[index] = taken
+            self._note_stop(call.node, descent, taken, is_whole=index is None)
+        for plug in taken:
+            way = (*call.way, (index or 0, self._flow.order_of(plug)))
+            message = Message(value, descent, call.run, way, call.late)
+            self._deliver(
+                plug, message if self._flow.keeps_descent(plug) else Message(value, (), call.run)
+            )
+
+    def _pair_of(self, call: Call, taken: list[Plug]) -> Call:
+        """Return the fork of the next value of a branch."""
+        number = list(call.taken.values()).count(taken)
+        if number == len(call.pairs):
+            call.pairs.append(Call(Node(PAIR, PAIR), {}, (*call.descent, Step(call)), call.run))
+        return call.pairs[number]
+
+    def _joins_forked_by(self, node: Node) -> list[Node]:
+        joins = (own for own in self._flow.nodes.values() if len(own.parameters) > 1)
+        return [join for join in joins if node.routes and self._forks.is_fork(node, join)]
+
+    def _end_pairs(self, call: Call, *, succeeds: bool) -> None:
+        """A value without a partner waits for the end of its generator, and then fails."""
+        counts = Counter(plug.route for plugs in call.taken.values() for plug in plugs[:1])
+        for join in self._joins_forked_by(call.node):
+            for fork in call.pairs[min(counts["a"], counts["b"]) :]:
+                collector = self._join(join, Step(fork))
+                collector.has_lost_value = len(counts) > 1
+                collector.verdicts += [] if succeeds else [("wait", call)]
+
+    def _note_stop(
+        self, node: Node, descent: Descent, taken: Collection[Plug], *, is_whole: bool
+    ) -> None:
+        """Tell the joins behind a socket which of their arguments an output does not lead to.
+
+        A generator leaves out an argument only as a whole, if none of its values leads there.
+        """
+        offered = self._flow.leaving(node.name, "result", "reject")
+        if len(taken) == len(offered):
+            return
+
+        reached = self._flow.reach(taken)
+        for gather in self._gathers_behind(node, descent):
+            gather.has_absences |= gather.plug not in reached
+
+        for target in self._joins_behind(self._plugs_behind(node, descent), descent):
+            filled = self._forks.filled(taken, target)
+            missing = self._forks.filled(offered, target) - filled
+            if filled and not is_whole:
+                continue
+
+            # Only a value that arrives makes a rule count as applied.
+            if missing and (fork := self._plain_forks.find(target, descent)):
+                stop = Stop(place_of(descent, fork), missing if filled else None, descent=descent)
+                self._stops[target.name, fork].append(stop)
+
+    def _joins_behind(self, plugs: Sequence[Plug], descent: Descent) -> list[Node]:
+        """Return the joins that some plugs fill, other than with the list of an enclosing gather."""
+        generators = {step.call.node.name for step in descent}
+        names = {plug.target for plug in plugs if plug.argument and plug.gather not in generators}
+        return [self._flow.nodes[name] for name in sorted(names)]
 
     def _deliver(self, plug: Plug, message: Message) -> None:
         node = self._flow.nodes[plug.target]
@@ -206,9 +265,9 @@ class Interpreter:
         elif plug.argument:
             self._arrive_at_join(node, plug.argument, message)
         elif node.cancels == "delayed" and "delay" in plug.keys:
-            self._lose(_call_of(node, {"x": message}), "cancelled")
+            self._lose(self._call_of(node, {"x": message}), "cancelled")
         else:
-            self._admit(_call_of(node, {"x": message}), can_expire=_has_ttl(plug.keys))
+            self._admit(self._call_of(node, {"x": message}), can_expire=_has_ttl(plug.keys))
 
     def _admit(self, call: Call, *, can_expire: bool = False) -> None:
         entry = (call.node.name, values.input_text(call.arguments))
@@ -225,12 +284,17 @@ class Interpreter:
 
     def _call(self, call: Call) -> None:
         self._calls += 1
-        if self._calls > MOST_CALLS:
-            raise Unspecified("too many calls")
+        if self._calls > self._most_calls:
+            raise TooLong("too many calls")
         node, arguments = call.node, call.arguments
         if _is_invalid(node, arguments):
             self._fail(call, "schema", is_final=True)
+        elif node.kind == "segment" and not isinstance(arguments["x"], list):
+            self._corners.add("a segment gets no list")
+            self._fail(call, "segment", is_final=True)
         elif node.steps:
+            if node.kind == "segment" and isinstance(arguments["x"], Gathered):
+                self._corners.add("a segment gets the list of a gather")
             self._start_composition(call, of_canvas(node), arguments["x"])
         elif node.kind == "program":
             self._start_composition(call, node.returns, arguments["x"])
@@ -283,6 +347,8 @@ class Interpreter:
     def _call_generator(self, call: Call) -> None:
         node = call.node
         if call.passed and node.diverges:
+            if call.pairs:
+                self._end_pairs(call, succeeds=False)
             self._fail(call, "diverged", is_final=True)
             return
         succeeds = self._succeeds(node, call.arguments)
@@ -291,10 +357,18 @@ class Interpreter:
             for plug in self._flow.plugs:
                 if plug.gather == node.name:
                     self._gather(plug, call)
+            if call.pairs is None and self._joins_forked_by(node):
+                counts = Counter(values.choose(node.routes, value) for value in outputs)
+                call.pairs = [] if node.is_stream or min(counts["a"], counts["b"]) > 1 else None
             end = len(outputs) if succeeds else min(node.fails_after, len(outputs))
             for index in range(call.passed, end):
                 self._send(call, "result", outputs[index], index)
             call.passed = end
+        if call.pairs:
+            self._end_pairs(call, succeeds=succeeds)
+        if succeeds:
+            taken = {plug for plugs in call.taken.values() for plug in plugs}
+            self._note_stop(node, (*call.descent, Step(call)), taken, is_whole=True)
         if not succeeds:
             self._fail(call, "DrawnError")
 
@@ -343,7 +417,7 @@ class Interpreter:
         is_plain = node.kind == "task" and not (node.failures or node.composes)
         can_fail = any(_is_invalid(node, arguments) for arguments in inputs)
         if self._flow.leaving(node.name) or can_fail or not is_plain:
-            raise Unspecified("what follows depends on the order of arrival")
+            raise Unspecified("what follows the calls of a debounce or join", Cause.ARRIVAL)
         texts = frozenset(map(values.input_text, inputs))
         self._expected.choices.append(Choice(node.name, texts, least, most))
 
@@ -383,7 +457,9 @@ class Interpreter:
             self._note_lists(node, step.arguments)
         for plug in self._flow.leaving(node.name, "request"):
             if not step.is_certain:
-                raise Unspecified("whether an approval beside a final failure sends its request")
+                raise Unspecified(
+                    "whether an approval beside a final failure sends its request", Cause.BRANCHES
+                )
             self._deliver(plug, Message({"value": step.arguments["x"]}, (), call.run))
 
     def _count_failure(self, call: Call, step: StepCall) -> None:
@@ -404,43 +480,54 @@ class Interpreter:
 
     def _fail_composition(self, call: Call, failed: Failed) -> None:
         self._failed.append(call)
-        self._lose(call, "final" if failed.is_final else "failed")
+        released = self._lose(call, "final" if failed.is_final else "failed")
         for step in failed.steps:
             own = step.description() | {"task_input": call.arguments}
             self._expected.descriptions.add(values.described(own))
         if self._flow.leaving(call.node.name, "error"):
             self._send(call, "error", failed.description(), FAILED)
+        call.late |= released
 
     # Gathers
 
     def _gather(self, plug: Plug, generator: Call) -> Collector:
         new = Collector(self._flow.nodes[plug.target], Step(generator), plug)
+        new.has_absences = generator.node.is_stream
         return self._collectors.setdefault((plug, generator), new)
 
     def _arrive_at_gather(self, plug: Plug, message: Message) -> None:
         steps = [step for step in message.descent if step.call.node.name == plug.gather]
-        if not steps:
-            if plug.argument or self._flow.leaving(plug.target):
-                raise Unspecified("what follows a malformed value at a gather")
-            self._expected.failures[plug.target, "malformed"] += 1
-            self._expected.has_losses = True
-        elif len(steps) > 1 or steps[0].index in (None, FAILED):
-            raise Unspecified("a value descends from the generator, but has not one position")
-        else:
-            self._gather(plug, steps[0].call).arrived[""].append(message)
+        if len(steps) > 1 or any(step.index in (None, FAILED) for step in steps):
+            self._corners.add("a gathered value has not one position")
+
+        # Only a stream that fails has begun its list.
+        steps = [step for step in steps if (plug, step.call) in self._collectors]
+        if steps:
+            gather = self._gather(plug, steps[0].call)
+            if gather not in message.late:
+                gather.arrived[""].append(message)
+            return
+
+        if plug.argument or self._flow.leaving(plug.target):
+            self._corners.add("calls follow a malformed value at a gather")
+        call = self._call_of(self._flow.nodes[plug.target], {"x": message})
+        self._fail(call, "malformed", is_final=True, inlet=plug)
 
     def _decide_gather(self, gather: Collector) -> None:
         assert gather.plug
         assert gather.scope
         generator = gather.scope.call
-        messages = gather.messages()
+        messages = sorted(gather.messages(), key=lambda message: message.way)
         found = Gathered(message.value for message in messages)
         found.positions = [position(message.descent, gather.scope) for message in messages]
-        message = Message(found, (*generator.descent, gather.scope), generator.run)
+        descent = (*generator.descent, gather.scope)
+        way = (*generator.way, (0, self._flow.order_of(gather.plug)))
+        way = min((message.way for message in messages), default=way)
+        message = Message(found, descent, generator.run, way, generator.late | gather.late())
         if gather.has("fail"):
             if gather.state == "open":
                 gather.state = "failed"
-                self._fail_gather(gather, _call_of(gather.node, {"x": message}))
+                self._fail_gather(gather, self._call_of(gather.node, {"x": message}))
         elif not gather.has("wait") and not self._is_held_back(gather):
             gather.state = "ended"
             if gather.has("omit"):
@@ -448,14 +535,14 @@ class Interpreter:
             if gather.plug.argument:
                 self._arrive_at_join(gather.node, gather.plug.argument, message)
             else:
-                self._admit(_call_of(gather.node, {"x": message}))
+                self._admit(self._call_of(gather.node, {"x": message}))
 
     def _fail_gather(self, gather: Collector, call: Call) -> None:
         errors = self._flow.leaving(gather.node.name, "error")
         if any(plug.gather or plug.argument for plug in self._flow.reach(errors)):
-            raise Unspecified("a failed gather both holds back others and is handled there")
-        if errors and any(lost is None for _, lost in gather.verdicts):
-            self._open_retry = "a retry of a gather that cannot become complete"
+            self._corners.add("the error plug of a gather leads to a gather or join")
+            # They wait for the list, and not for the report of its failure.
+            call.late |= {own for own in self._open() if own.has("wait", "fail")}
         for outer in self._gathers_behind(gather.node, call.descent):
             for verdict, lost in gather.verdicts if outer is not gather else ():
                 if verdict == "fail" and (not lost or outer.plug.keys.get("on_failure") == "fail"):
@@ -475,7 +562,12 @@ class Interpreter:
                 reached = self._flow.reach([other.plug])
             else:
                 descents = [message.descent for message in other.messages()]
+                if other.scope and "timeout" not in other.node.join:
+                    stops = self._stops[other.node.name, other.scope]
+                    descents += [stop.descent for stop in stops if stop.arguments is None]
                 reached = self._flow.reach(self._flow.leaving(other.node.name))
+            if collector in other.late():
+                continue
             if own & reached and any(is_within(item, collector.scope) for item in descents):
                 return True
         return False
@@ -485,31 +577,54 @@ class Interpreter:
     def _join(self, node: Node, fork: Step | None, key: Any = None) -> Collector:
         return self._collectors.setdefault((node.name, fork, key), Collector(node, fork))
 
-    def _arrive_at_join(self, node: Node, argument: str, message: Message) -> None:
+    def _arrive_at_join(
+        self, node: Node, argument: str, message: Message, *, again: bool = False
+    ) -> None:
         fork = self._forks.find(node, message.descent)
         by = node.join.get("by")
         key = None
-        if by == "run" and not fork:
+        if not (fork or self._forks.joins_runs(node)):
             key = message.run
         elif by and not fork:
             key = values.field_of(message.value, by)
             if key is None:
-                raise Unspecified("a value without the field of its join")
-        self._join(node, fork, key).arrived[argument].append(message)
+                self._corners.add("a value lacks the field of its join")
+                self._fail(self._call_of(node, {"x": message}), "malformed", is_final=True)
+                return
+
+        for other in self._forks.others(node, message.descent, fork) if fork else ():
+            self._join(node, other).has_lost_value = True
+
+        join = self._join(node, fork, key)
+        if join.timed_out:
+            join.state = "open"
+            join.timed_out -= again
+        if join not in message.late:
+            join.arrived[argument].append(message)
 
     def _decide_join(self, join: Collector) -> None:
         if join.scope is None:
             self._pair_by_arrival(join)
-        elif not join.has("wait") and not self._is_held_back(join):
+        elif not (join.has("wait") or join.timed_out or self._is_held_back(join)):
             join.state = "ended"
-            arrived = {} if join.has("skip") else join.arrived
-            calls, incomplete = pair(join.node, join.scope, arrived)
-            for messages in calls:
-                self._admit(_call_of(join.node, messages))
-            for message in incomplete:
-                self._fail(_call_of(join.node, {"x": message}), "incomplete", is_final=True)
+            self._pair_by_fork(join, join.scope)
         if join.state == "open":
             self._end_wait(join)
+
+    def _pair_by_fork(self, join: Collector, fork: Step) -> None:
+        node, arrived = join.node, join.arrived
+        stops = self._stops[node.name, fork]
+        is_skipped = any(stop.is_loss and not stop.place for stop in stops)
+        lacks_argument = set(node.parameters) - set(node.optional) - arrived.keys()
+        if is_skipped or (lacks_argument and (stops or not join.has_lost_value)):
+            return
+
+        pairs = pair(node, fork, arrived, stops)
+        self._corners.update(filter(None, [pairs.corner]))
+        for messages in pairs.calls:
+            self._admit(self._call_of(node, messages))
+        for messages in pairs.incomplete:
+            self._fail(self._call_of(node, messages), "incomplete", is_final=True)
 
     def _pair_by_arrival(self, join: Collector) -> None:
         node, arrived = join.node, join.arrived
@@ -517,16 +632,18 @@ class Interpreter:
         required = [name for name in node.parameters if name not in node.optional]
         counts = [len(arrived.get(name, ())) for name in required]
         if any(name in arrived for name in node.optional):
-            raise Unspecified("an optional value races with the required ones")
+            raise Unspecified("an optional value races with the required ones", Cause.ARRIVAL)
         if not min(counts, default=0):
             return
         if is_latest:
             self._open_retry = "a retry that may reach a join of the latest values"
             self._expected.may_wait.add(node.name)
             if any(p.gather or p.argument for p in self._flow.reach(self._flow.leaving(node.name))):
-                raise Unspecified("whether the latest values hold back what is behind them")
+                self._corners.add("a join of the latest values leads to a gather or join")
+                if len({_origin(message) for message in join.messages()}) > 1:
+                    raise Unspecified("which value a join of the latest continues", Cause.ARRIVAL)
         if max(counts) == 1:
-            self._admit(_call_of(node, {name: arrived[name][0] for name in required}))
+            self._admit(self._call_of(node, {name: arrived[name][0] for name in required}))
         else:
             most = sum(counts) - len(counts) + 1 if is_latest else min(counts)
             self._choose(
@@ -534,7 +651,7 @@ class Interpreter:
             )
             if len(set(counts)) > 1 and not is_latest:
                 if "timeout" in node.join or node.cancels:
-                    raise Unspecified("which values are left in a join")
+                    raise Unspecified("which values are left in a join", Cause.ARRIVAL)
                 self._open_retry = "which values are left in a join"
                 self._expected.must_wait.add(node.name)
                 self._expected.may_wait.add(node.name)
@@ -544,70 +661,117 @@ class Interpreter:
     def _end_wait(self, join: Collector) -> None:
         """End the values of a join by its timeout, or as a person cancels them."""
         is_cancelled = join.node.cancels == "waiting" and not self._is_repaired
-        messages = join.messages()
+        messages = [(name, message) for name, own in join.arrived.items() for message in own]
         if not messages or not (is_cancelled or "timeout" in join.node.join):
             return
         join.arrived.clear()
         if join.scope:
             join.state = "ended"
+            join.timed_out += len(messages)
             self._expected.keeps_absences = True
-        for message in messages:
-            call = _call_of(join.node, {"x": message})
+        for argument, message in messages:
+            call = self._call_of(join.node, {"x": message})
             if is_cancelled:
                 self._lose(call, "cancelled")
             else:
-                self._open_retry = "a retried value races with the timeout of its join"
-                self._fail(call, "join_timeout", is_final=True)
+                self._report(call, "join_timeout", "failed")
+                if self._has_dead_letter(call):
+                    self._timed_out.append((call, argument, message))
 
     # Failure, cancellation and expiry
 
-    def _fail(self, call: Call, kind: str, *, is_final: bool = False) -> None:
-        """Fail a call; if `is_final`, a retry fails again."""
-        self._expected.failures[call.node.name, kind] += 1
+    def _fail(
+        self, call: Call, kind: str, *, is_final: bool = False, inlet: Plug | None = None
+    ) -> None:
+        """Fail a call; if `is_final`, a retry fails again. A value that fails has an `inlet`."""
         if not is_final:
             self._failed.append(call)
-        elif self._flow.leaving(call.node.name, "error"):
-            self._open_retry = "a retry that fails again, over an error plug"
-        is_new_call = self._flow.ending == "retry records"
-        if call.node.commits and (is_new_call or self._flow.leaving(call.node.name, "error")):
-            self._open_retry = "a retry without a dead letter is a new call, which commits again"
-        self._lose(call, "final" if is_final else "failed")
-        self._send(call, "error", values.description(kind, call.arguments), FAILED)
+        elif kind not in _NOT_RETRIED:
+            self._failing_again.append((call, kind))
+        self._report(call, kind, "final" if is_final else "failed", inlet)
 
-    def _lose(self, call: Call, end: str) -> None:
-        """Tell the gathers and joins behind a call that it has failed or was cancelled."""
+        # A retry without a dead letter is a new call, which commits again.
+        is_new_call = self._flow.ending == "retry records" and not self._is_awaited(call)
+        if is_new_call or not (kind == "expired" or self._has_dead_letter(call)):
+            self._committed = [other for other in self._committed if other is not call]
+
+    def _has_dead_letter(self, call: Call) -> bool:
+        return not self._flow.leaving(call.node.name, "error") or self._is_awaited(call)
+
+    def _is_awaited(self, call: Call) -> bool:
+        waits = {("wait", call), ("fail", call)}
+        return any(waits.intersection(collector.verdicts) for collector in self._open())
+
+    def _report(self, call: Call, kind: str, end: str, inlet: Plug | None = None) -> None:
+        self._expected.failures[call.node.name, kind] += 1
+        released = self._lose(call, end, inlet)
+        self._send(call, "error", values.description(kind, call.arguments), FAILED)
+        call.late |= released
+
+    def _lose(self, call: Call, end: str, inlet: Plug | None = None) -> set[Collector]:
+        """Tell the gathers and joins behind a call that it has failed or was cancelled.
+
+        Return those that do not wait for its retry.
+        """
         self._expected.has_losses = True
         flow, node = self._flow, call.node
         descent = (*call.descent, Step(call)) if node.is_stream else call.descent
         handled = flow.reach(flow.leaving(node.name, "error"))
-        if end == "cancelled" and any(plug.gather or plug.argument for plug in handled):
-            raise Unspecified("a cancellation before error plugs that lead to a gather or join")
+        plugs = self._plugs_behind(node, descent)
+        if end == "cancelled":
+            if any(plug.gather or plug.argument for plug in handled):
+                self._corners.add("a cancellation before error plugs that lead to a gather or join")
+            plugs, handled = self._plugs_behind(node, descent, "error"), set()
+
         verdicts: dict[Collector, str] = {}
-        for gather in self._gathers_behind(node, descent):
+        for gather in self._gathers_at(plugs, descent):
             assert gather.plug
-            default = "wait" if gather.scope == Step(call) else "omit"
-            verdict = gather.plug.keys.get("on_failure", default)
+            verdict = gather.plug.keys.get("on_failure", "wait")
+            if verdict == "omit_items":
+                verdict = "wait" if gather.scope == Step(call) else "omit"
             if end == "cancelled" and verdict == "wait":
                 verdict = "fail"
             verdicts[gather] = "handled" if gather.plug in handled else verdict
         joins: dict[Collector, bool] = {}
-        for plug in self._plugs_behind(node, descent):
+        for plug in [*plugs, *filter(None, [inlet])]:
             target = flow.nodes[plug.target]
             is_joined = plug.argument and all(plug is not gather.plug for gather in verdicts)
             if is_joined and (fork := self._forks.find(target, descent)):
                 joins[self._join(target, fork)] = any(p.target == target.name for p in handled)
+        served = {join.node.name for join, is_handled in joins.items() if is_handled}
         while True:
             found = verdicts | {
-                join: "handled" if is_handled else self._verdict_of_join(join, descent, end, verdicts)
+                join: "handled" if is_handled else self._verdict_of_join(join, descent, end, verdicts, served)
                 for join, is_handled in joins.items()
             }  # fmt: skip
             if not (linked := self._linked(found, descent, handled)):
                 break
             if end == "cancelled":
-                raise Unspecified("a cancellation before gathers that depend on each other")
-            verdicts |= dict.fromkeys(linked, "wait")
+                self._corners.add("a cancellation before gathers that depend on each other")
+            verdicts |= dict.fromkeys(linked, "fail" if end == "cancelled" else "wait")
+
         for collector, verdict in found.items():
+            if collector in call.late:
+                continue
             collector.verdicts.append((verdict, call if end == "failed" else None))
+            if verdict in ("skip", "stop") and collector.scope:
+                place = place_of(descent, collector.scope) + (call.passed,) * node.is_stream
+                self._stops[collector.node.name, collector.scope].append(
+                    Stop(place, is_loss=verdict == "skip")
+                )
+        released = {own for own, verdict in found.items() if verdict not in ("wait", "fail")}
+        return released | self._served(handled, descent)
+
+    def _served(self, handled: set[Plug], descent: Descent) -> set[Collector]:
+        """Return the gathers and joins that get a substitute, also those behind others."""
+        targets = (
+            self._flow.nodes[plug.target]
+            for plug in self._flow.plugs
+            if plug.argument and plug in handled
+        )
+        forks = {node.name: self._plain_forks.find(node, descent) for node in targets}
+        joins = {self._join(self._flow.nodes[name], fork) for name, fork in forks.items() if fork}
+        return joins.union(self._gathers_at(list(handled), descent))
 
     def _linked(
         self, verdicts: dict[Collector, str], descent: Descent, handled: set[Plug]
@@ -619,13 +783,19 @@ class Interpreter:
             for plug in [own.plug] if own.plug else self._flow.leaving(own.node.name):
                 waiting |= self._forks.ends_behind(plug, descent)
         if waiting & {*handled, *(plug.target for plug in handled if plug.argument)}:
-            raise Unspecified("a wait before a gather or join that an error plug has served")
+            self._corners.add(_SERVED)
         omitting = [gather for gather, verdict in verdicts.items() if verdict == "omit"]
         return [own for own in omitting if self._forks.ends_behind(own.plug, descent) & waiting]
 
     def _verdict_of_join(
-        self, join: Collector, descent: Descent, end: str, gathers: dict[Collector, str]
+        self,
+        join: Collector,
+        descent: Descent,
+        end: str,
+        gathers: dict[Collector, str],
+        served: set[str],
     ) -> str:
+        """`served` are the joins that get a substitute."""
         assert join.scope
         flow, name = self._flow, join.node.name
         reached = flow.reach(flow.leaving(name))
@@ -635,35 +805,54 @@ class Interpreter:
                 other.target == name for other in flow.reach(flow.leaving(plug.gather))
             )
             if is_across and plug.gather not in generators:
-                raise Unspecified(
-                    "a lost call before a gather whose generator is on another branch"
-                )
+                self._corners.add("a loss before a gather whose generator is on another branch")
+        targets = {plug.target for plug in reached if plug.argument}
+        if targets & served:
+            self._corners.add(_SERVED)
+            return "stop"
+
         behind = [verdict for gather, verdict in gathers.items() if gather.plug in reached]
         if end != "cancelled" and not (behind and set(behind) <= {"omit", "handled"}):
             return "wait"
         if position(descent, join.scope) or (
             descent[-1].call.node.is_stream and descent[-1].index is None
         ):
-            raise Unspecified("whether a join is skipped for one position or for all")
+            self._corners.add("a join is skipped for one position")
         return "skip"
 
-    def _plugs_behind(self, node: Node, descent: Descent) -> list[Plug]:
+    def _plugs_behind(self, node: Node, descent: Descent, *outcomes: str) -> list[Plug]:
         """Return the plugs that the outputs of a call could take, up to the gathers of its generators."""
         generators = {step.call.node.name for step in descent}
         last = [plug for plug in self._flow.plugs if plug.gather in generators]
-        reached = self._flow.reach(self._flow.leaving(node.name, "result", "reject"), last)
+        reached = self._flow.reach(
+            self._flow.leaving(node.name, "result", "reject", *outcomes), last
+        )
         return [plug for plug in self._flow.plugs if plug in reached]
 
     def _gathers_behind(self, node: Node, descent: Descent) -> list[Collector]:
+        return self._gathers_at(self._plugs_behind(node, descent), descent)
+
+    def _gathers_at(self, plugs: Sequence[Plug], descent: Descent) -> list[Collector]:
         generators = {step.call.node.name: step.call for step in descent}
-        keys = ((plug, generators.get(plug.gather)) for plug in self._plugs_behind(node, descent))
+        keys = ((plug, generators.get(plug.gather)) for plug in plugs)
         return [self._collectors[key] for key in keys if key in self._collectors]
 
+    def _call_of(self, node: Node, messages: dict[str, Message]) -> Call:
+        ordered = [messages[name] for name in sorted(messages)]
+        arguments = {name: message.value for name, message in messages.items()}
+        return Call(
+            node,
+            arguments,
+            merged(ordered, self._corners),
+            ordered[0].run,
+            way=min(message.way for message in ordered),
+            late=frozenset.intersection(*(message.late for message in ordered)),
+        )
 
-def _call_of(node: Node, messages: dict[str, Message]) -> Call:
-    ordered = [messages[name] for name in sorted(messages)]
-    arguments = {name: message.value for name, message in messages.items()}
-    return Call(node, arguments, merged(ordered), ordered[0].run)
+
+def _origin(message: Message) -> tuple[object, ...]:
+    """Return the run of a value, and its positions."""
+    return message.run, *(step for step in message.descent if step.index not in (None, FAILED))
 
 
 def _is_invalid(node: Node, arguments: Arguments) -> bool:

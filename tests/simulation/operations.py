@@ -61,6 +61,8 @@ class Operations:
         """Whether a failure has neither a record nor a dead letter any more, so that it cannot be retried."""
         self.has_forgotten_key = False
         """Whether a repeated send was still queued when the record of its key was deleted, so that it runs."""
+        self.forgotten_calls: dict[str, Call] = {}
+        """The ended calls as they were before each collection."""
         self.forgotten_runs: list[tuple[str, float, bool]] = []
         """Each run whose first call was deleted, the time, and whether another call was open on record."""
         self.released_retries: set[str] = set()
@@ -85,6 +87,7 @@ class Operations:
         failed = CallFilter(status=(CallStatus.FAILED,), limit=_ALL)
         before = {call.id for call in control.store.traffic.calls.page(failed)[0]}
         first = {call.id for call in self._records() if call.id == call.run_id}
+        self.forgotten_calls |= {c.id: c for c in self._records() if c.status in TERMINAL}
         with operation_laws.keeping_tags_and_keys(control):
             retention.collect(
                 control, [Age(kind=kind, seconds=0) for kind in ("calls", "events", "samples")]

@@ -392,4 +392,4 @@ class _Options:
             self._connect(generator, broken)
             self._connect(broken, step)
             self._connect(step, side)
-            self._connect(step, last, gather=generator.name)
+            self._connect(step, last, gather=generator.name, keys={"on_failure": "omit_items"})

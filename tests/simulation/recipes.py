@@ -173,8 +173,8 @@ def _with_durations(keys: Document, layout: Layout) -> Document:
 def _add_socket(processors: Document, flow: Flow, node: Node, layout: Layout) -> None:
     keys = _with_durations(node.keys, layout)
     name = layout.prefix(flow) + node.name
-    if any(plug.argument for plug in flow.entering(node.name)) and node.join.keys() <= {"timeout"}:
-        keys["join"] = {**keys.get("join", {}), "mode": "fork_or_zip"}
+    if (rule := flow.join_rule(node.name)) != node.join:
+        keys["join"] = _with_durations(rule, layout)
     if "name" in keys.get("limit", {}):
         keys["limit"]["name"] = layout.prefix(flow) + "shared"
     if node.is_canvas_processor:
@@ -229,8 +229,11 @@ def _plug(flow: Flow, plug: Plug, network: str, layout: Layout) -> Document:
     elif plug.route:
         found["route"] = plug.route
     if plug.gather:
-        found |= {"gather": address(plug.gather, "start"), "on_failure": "omit_items"}
-    return found | _with_durations(plug.keys, layout)
+        found["gather"] = address(plug.gather, "start")
+    found |= _with_durations(plug.keys, layout)
+    if found.get("on_failure") == "wait" and flow.seed % 2:  # the default
+        del found["on_failure"]
+    return found
 
 
 def _subnetwork_source(flow: Flow, last: str) -> str:

@@ -38,6 +38,7 @@ REASONS: dict[str, Callable[[Flow, Plug], bool]] = {
     "gets their values by position": _gathers_into_wait,
     "would block the processor": _limits_stream,
     "has no effect on a canvas": _limits_canvas,
+    "is a duplicate of": _has_twin,
     "is already used by another plug": _has_twin,
 }
 """By a part of their message, with the condition for a plug that causes them."""

@@ -21,11 +21,11 @@ from flowctl.services.records import send_warnings
 from tests.simulation import programs, values
 from tests.simulation.combined_grammar import draw_combined
 from tests.simulation.compositions import Failed
-from tests.simulation.descent import Unspecified
 from tests.simulation.graph import Flow, Send
 from tests.simulation.interpreter import Interpreter
 from tests.simulation.laws import Violation
 from tests.simulation.trial import Trial
+from tests.simulation.unspecified import Unspecified
 
 if TYPE_CHECKING:
     from tests.simulation.course import Runtime
@@ -91,7 +91,7 @@ class Restarts:
             for _ in range(2):
                 with suppress(Refused):  # the call was cancelled, and its run has not ended
                     ids.add(self._send(send))
-        new = ids - {run}
+        new = ids - {run, *replay}  # the key follows the work to its replay
         has_failed = summary.has_ended and status in (CallStatus.FAILED, CallStatus.CANCELLED)
         awaits_clean_up = any("cleans up" in warning for warning in warnings)
         repairs = self._control.store.traffic.settlements.of_calls([run])

@@ -13,7 +13,6 @@ from flowctl.errors import NotFound
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import approvals, calls
 from tests.simulation import influence
-from tests.simulation.descent import Unspecified
 from tests.simulation.disturbances import Cancellation, Disturbances, Purge, Target
 from tests.simulation.functions import Attempt, called_at
 from tests.simulation.graph import Flow
@@ -24,6 +23,7 @@ from tests.simulation.options import FUNCTIONS
 from tests.simulation.run_views import FIND, Report
 from tests.simulation.state_laws import Reports, not_ended
 from tests.simulation.trial import Observed, Trial
+from tests.simulation.unspecified import Unspecified
 
 if TYPE_CHECKING:
     from tests.simulation.course import Runtime

@@ -63,6 +63,32 @@ _EXTENDED = (
 """Of the first 130 seeds, those that reach the most logic of the engine for their CPU time."""
 _ADVISED = (4, 6, 16, 20, 29, 30, 35, 185)
 """Among them are final failures, and runs that wait in joins, for a gather and behind a failed composition."""
+_CORNERS = (
+    *(
+        4,
+        5,
+        14,
+        16,
+        39,
+        162,
+        166,
+        183,
+        186,
+        196,
+        200,
+        227,
+        264,
+        288,
+        388,
+        591,
+        919,
+        1068,
+        1463,
+        2067,
+    ),
+    *(10, 24, 87, 94, 129, 248),
+)
+"""Each rare rule of the interpreter is in one of them; in the last six, a generator chooses branches."""
 _REPAIRED_GUARDS = (
     *(333, 703, 1131, 2040, 2547, 2572, 3961, 4118, 4999, 5283, 5619, 6973, 7575, 9487, 9732),
     *(200047, 200084, 200113, 200190, 200196, 200242, 200253, 200265, 200282),
@@ -114,6 +140,7 @@ TESTED = (
     ),
     # These reach laws that the other quick seeds do not; see `test_laws.py`.
     Seeds("choices", SERIES["choices"], (), (*range(24), 40), _most_are_accepted),
+    Seeds("corners", SERIES["corners"], (), _CORNERS, _most_are_accepted),
     Seeds("resumed-streams", SERIES["flows"], (39,)),
     Seeds("interrupted-guards", SERIES["guards"], (210, 931)),
     Seeds("delayed-histories", SERIES["histories"], (34, 817, 971)),

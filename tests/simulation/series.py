@@ -10,7 +10,7 @@ from tests.simulation.awaited_events import draw_events, draw_late_daemons
 from tests.simulation.combined_grammar import draw_combined, with_cover
 from tests.simulation.disturbances import with_disturbances
 from tests.simulation.extensions import extended
-from tests.simulation.grammar import draw, draw_plugs
+from tests.simulation.grammar import draw, draw_corner, draw_plugs
 from tests.simulation.graph import Flow
 from tests.simulation.guard_grammar import draw_with_guards
 from tests.simulation.histories import with_operations
@@ -78,6 +78,7 @@ SERIES: dict[str, Callable[[int], Flow]] = {
     "disturbed-workers": lambda seed: with_cluster(with_disturbances(draw(seed))),
     "single-starts": _starting_once,
     "choices": _choosing,
+    "corners": draw_corner,
     "guards": _guarded,
     "extensions": _extended,
     "advice": _advised,

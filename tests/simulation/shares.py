@@ -22,6 +22,7 @@ LOCAL = {
     "flows": 1,
     "disturbances": 1,
     "choices": 1,
+    "corners": 1,
     "guards": 1,
     "events": 1,
     "releases": 1,

@@ -42,10 +42,10 @@ from flowctl.services.runs import run_cancellations
 from flowctl.services.sources.planned_code import Origin
 from flowctl.services.waits import joins
 from tests.simulation import programs, values
-from tests.simulation.descent import Unspecified
 from tests.simulation.functions import Attempt, Ledger
 from tests.simulation.graph import HOME, Flow, Send
 from tests.simulation.recipes import Document, Layout
+from tests.simulation.unspecified import Cause, Unspecified
 
 _ALL = 1_000_000
 _KEY = "acme/weekly"
@@ -104,6 +104,10 @@ class Trial:
         self.ledger = Ledger(layout.ledger(flow))
         self.runs: list[str] = []
         """The run of each send."""
+        self.accepted: list[tuple[Send, str]] = []
+        """Each send that has returned, also a repeat, with the ID of its call."""
+        self.forgotten_calls: dict[str, Call] = {}
+        """The ended calls as they were before retention could delete them."""
         self.sent_at: list[float] = []
         self.most_held: Counter[str] = Counter()
         """The most calls that were seen to wait for the limit of each socket."""
@@ -192,11 +196,15 @@ class Trial:
             self.send_once(send)
 
     def send_once(self, send: Send) -> str:
+        call_id = self._publish(send)
+        self.accepted.append((send, call_id))
+        return call_id
+
+    def _publish(self, send: Send) -> str:
         if self.flow.nodes[send.target].kind == "program":
             return programs.send(self._control, self.flow, self.layout, send)
-        value = values.first_value(send.number, send.padding)
-        given = {"x": value, "extra": True} if send.form == "optional" else {"x": value}
-        body = payload(value) if send.form in ("plain", "twice") else arguments(given)
+        given = values.sent_arguments(send)
+        body = payload(given["x"]) if send.form in ("plain", "twice") else arguments(given)
         durations = self.layout.durations
         is_extended = self.flow.is_extended
         options = SendOptions(
@@ -299,7 +307,9 @@ class Trial:
         ran = {a.call for a in observed.attempts if not nodes[a.socket].records_all}
         for call in self._control.store.traffic.calls.find(sorted(ran)):
             if call.failure and POSSIBLE_START in call.failure.message:
-                raise Unspecified("the duplicate of a call without a record has expired")
+                raise Unspecified(
+                    "the duplicate of a call without a record has expired", Cause.CRASH
+                )
 
     def refuse_later_expiries(self, observed: Observed) -> None:
         """Raise `Unspecified` if messages have expired after the retry, behind a dead worker or a rate."""
@@ -313,7 +323,9 @@ class Trial:
             keys = self.flow.nodes[socket].keys
             has_rate = "rate" in keys or "rate" in keys.get("limit", {})
             if kind == "expired" and (had_outage or has_rate or has_slow_queue):
-                raise Unspecified("a crash or a rate has let a message expire after the retry")
+                raise Unspecified(
+                    "a crash or a rate has let a message expire after the retry", Cause.CLOCK
+                )
 
     def repair_and_retry(self) -> None:
         """Do what `flowctl errors retry --all` does, for the sockets of this flow."""

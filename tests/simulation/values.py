@@ -2,14 +2,14 @@
 
 A value is an object. Its `name` says which calls made it, such as `s3(s2(r0)#1)`, so values are unique, except behind
 an empty list or a schedule. Its `number` selects from the tables of nodes, `key` is the field of joins, and `part` that
-of limits. `laps` ends a loop of plugs, and `round` that of a task which calls itself.
+of limits. `laps` ends a loop of plugs, and `round` that of a task which calls itself. The functions add their `run`.
 """
 
 import hashlib
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from tests.simulation.graph import Node, Part
+from tests.simulation.graph import Node, Part, Send
 
 Arguments = dict[str, Any]
 DATA = 4
@@ -34,6 +34,12 @@ class Described(NamedTuple):
 def first_value(number: int, padding: int = 0) -> dict[str, Any]:
     """Return the input of a run."""
     return _value(f"r{number}", number, f"k{number}", 0, padding)
+
+
+def sent_arguments(send: Send) -> Arguments:
+    """Return the arguments with which a send starts its run."""
+    extra = {"extra": True} if send.form == "optional" else {}
+    return {"x": first_value(send.number, send.padding), **extra}
 
 
 def trace_of(number: int) -> str:
@@ -91,6 +97,11 @@ def _parts(value: Any) -> list[Any]:
     if "traceback" in value:
         return [] if value["type"] in _WITHOUT_INPUT else _parts(value["input"])
     return _parts(value["value"] if "value" in value else list(value.values()))
+
+
+def runs_of(arguments: Arguments) -> list[str]:
+    """Return the runs whose functions have made the values in an input."""
+    return sorted({part["run"] for part in _parts(arguments) if "run" in part})
 
 
 def number_of(value: Any) -> int:

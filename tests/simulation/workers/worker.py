@@ -109,9 +109,12 @@ class WorkerProcess(Process):
         return list(self._worker._in_flight) if self._worker else []
 
     def seconds_to_turn(self) -> float:
-        """Return the seconds until a rate lets one of its calls start."""
-        seconds = self._worker and self._worker._admission.next_start(self._threads.clock.seconds)
-        return max(seconds, _SOONEST_TURN) if seconds else inf
+        """Return the seconds until a rate lets it start or fetch a call."""
+        if not self._worker:
+            return inf
+        admission, now = self._worker._admission, self._threads.clock.seconds
+        start = admission.has_work and admission.next_start(now)
+        return max(min(start or inf, admission.slow_rates.pause_end(now) - now), _SOONEST_TURN)
 
     def enter(self) -> None:
         # The processes share one connection to the database.
