@@ -14,6 +14,7 @@ from agentd.local.debugger_clock import debugger_clock
 from agentd.local.debugger_quit import DebuggerQuit, prompts
 from agentd.local.delivery_order import DeliveryOrder
 from agentd.local.local_control import LocalControl
+from agentd.local.local_rates import LocalRates
 from agentd.local.local_scheduler import LocalScheduler
 from agentd.local.memory_broker import Queued
 from agentd.local.processor_runner import ProcessorRunner
@@ -35,7 +36,7 @@ from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.partition_demand import held_lengths, taken_calls
 from agentd.worker.intake.triage import Key, key_of, local_delivery
 from flowctl.base.text.formatting import plural
-from flowctl.model.addresses import QueueName, is_dead
+from flowctl.model.addresses import QueueName, is_dead, socket_of
 from flowctl.model.calls.held_calls import UNTIL_DECIDED, HeldCall
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Outgoing
@@ -83,8 +84,7 @@ class LocalQueue:
         self._cancellations = Cancellations()
         self._cancellation = 0
         """The position of the last cancellation that was read."""
-        self._rated: list[Admission] = []
-        """The admissions of the processors with a `rate`, whose time is the skipped seconds."""
+        self._rates = LocalRates()
         self.sent: list[Outgoing] | None = None
         """If it is a list, it gets each message that a call sends."""
         self.is_paused = False
@@ -110,8 +110,7 @@ class LocalQueue:
             self._held_lengths |= held_lengths(runner.assignment)
             admission.tasks = runner.tasks
             admission.cancellations = self._cancellations
-            if admission.rate.per_second or admission.socket_rates:
-                self._rated.append(admission)
+            self._rates.add(admission, runner.assignment)
 
             for queue, route in runner.triage.routes.items():
                 self._runners[queue] = runner
@@ -135,16 +134,29 @@ class LocalQueue:
 
     def _rate_due_in(self) -> float:
         """Return the seconds until a `rate` lets a queued or waiting call start."""
-        if self.is_paused or not self._rated:
+        if self.is_paused or not self._rates.admissions:
             return inf
         waits = [self._rate_wait(queue) for queue in self._broker.first_messages(self._runners)]
-        waits += [admission.next_start(self._clock.skipped) for admission in self._rated]
+        waits += [admission.next_start(self._clock.skipped) for admission in self._rates.admissions]
         return min(filter(None, waits), default=inf) + _MIN_SKIP
 
     def _rate_wait(self, queue: QueueName) -> float:
         """Return the seconds for which a `rate` keeps the calls of a queue from starting."""
+        if self._batch_lead(queue):
+            return 0.0
         socket = self._runners[queue].triage.routes[queue].socket
         return self._admissions[queue].socket_wait(socket.name, self._clock.skipped)
+
+    def _batch_lead(self, queue: QueueName) -> float:
+        """Return how many seconds before its start by the `rate` a call joins an open batch.
+
+        A local batch does not wait, so it takes at once the calls that its `wait` would bring.
+        """
+        socket = self._runners[queue].triage.routes[queue].socket
+        if not ((batch := self._batches.get(socket.queue)) and batch.calls):
+            return 0.0
+        wait = self._admissions[queue].socket_wait(socket.name, self._clock.skipped)
+        return wait + _MIN_SKIP if 0 < wait <= batch.rule.wait else 0.0
 
     def _waits_for_rate(self, queue: QueueName) -> bool:
         """Return whether the messages stay in a queue; those that are only stored do not."""
@@ -219,7 +231,7 @@ class LocalQueue:
         if lengths := {name: most for name, most in self._held_lengths.items() if name in first}:
             for queue in self._control.store.traffic.partitions.full_queues(lengths):
                 del first[queue]
-        if self._rated:
+        if self._rates.admissions:
             return {queue: first[queue] for queue in first if not self._waits_for_rate(queue)}
         return first
 
@@ -253,28 +265,14 @@ class LocalQueue:
     def _start_rate_limited(self) -> bool:
         """Admit the calls that have waited for a `rate`; return whether one has started."""
         before = self._calls
-        for admission in self._rated:
-            self._admit_in(admission, [])
+        for admission in self._rates.admissions:
+            self._admit_in(admission, [], self._clock.skipped)
         return self._calls > before
 
     def _run_open_batches(self) -> None:
-        for queue, batch in self._batches.items():
-            while batch.calls and not self._awaits_rate(QueueName(queue), batch):
+        for batch in self._batches.values():
+            while batch.calls:
                 self._run_batch(batch.take())
-
-    def _awaits_rate(self, queue: QueueName, batch: OpenBatch) -> bool:
-        """Return whether a `rate` may let a further call join a batch within the batch's `wait`."""
-        spec = batch.calls[0].route.socket.spec.batch
-        if not (spec and self._rated and self._rate_wait(queue)):
-            return False
-        next_call = self._clock.skipped + min(self._rate_due_in(), self._held_rate_due_in(queue))
-        return next_call <= batch.calls[0].delivered + spec.wait
-
-    def _held_rate_due_in(self, queue: QueueName) -> float:
-        """Return the seconds until a `rate` lets a held call of a socket start."""
-        spec = self._partitioned.get(queue)
-        is_ready = spec and self._control.store.traffic.partitions.outlook({queue: spec}).ready
-        return self._rate_wait(queue) if is_ready else inf
 
     def _deliver(self) -> bool:
         """Admit the next message; return False if there is none."""
@@ -314,17 +312,20 @@ class LocalQueue:
 
     def _room_of(self, socket: QueueName) -> int:
         """Return how many held calls of a socket start together."""
-        spec = self._partitioned[socket]
-        is_rated = spec.rate or self._admissions[socket].rate.per_second
-        return spec.batch.size if spec.batch and not is_rated else 1
+        if not (batch := self._partitioned[socket].batch):
+            return 1
+        admission = self._admissions[socket]
+        buckets = admission.rate, admission.socket_rates.get(socket_of(socket))
+        rates = [bucket.per_second for bucket in buckets if bucket and bucket.per_second]
+        return min([batch.size, *(1 + int(rate * batch.wait) for rate in rates)])
 
     def _admit(self, queue: QueueName, calls: list[ActiveCall]) -> None:
         self._active |= {key_of(call.message): call for call in calls}
-        self._admit_in(self._admissions[queue], calls)
+        lead = self._batch_lead(queue) if self._rates.admissions else 0.0
+        self._admit_in(self._admissions[queue], calls, self._clock.skipped + lead)
 
-    def _admit_in(self, admission: Admission, calls: list[ActiveCall]) -> None:
+    def _admit_in(self, admission: Admission, calls: list[ActiveCall], now: float) -> None:
         """Admit calls until only those are left that wait for a `rate`."""
-        now = self._clock.skipped
         while calls or admission.reading.entries or admission.can_start(now):
             calls = self._carry_out(admission.admit(calls, now))
 
@@ -422,7 +423,6 @@ class LocalQueue:
             self._end_after_quit()
             return True
         batch = self._batches.setdefault(socket.queue, OpenBatch(socket.spec.batch))
-        call.delivered = self._clock.skipped
         batch.add(call)
         while batch.is_full():
             self._run_batch(batch.take())

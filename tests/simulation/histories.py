@@ -172,6 +172,7 @@ class _InterruptedRuntime(local.LocalRuntime):
         shared.queue = SteppedQueue(own, (), former._run_request, self._delivery)
         shared.queue.after_step = former.after_step
         shared.queue.is_paused = former.is_paused
+        shared.queue.follow(former)
         for network in self.control.store.flows.networks():
             if network.name != INNER:
                 shared.load(network.name)

@@ -2,8 +2,9 @@
 
 from collections.abc import Callable
 
-from agentd.local.local_queue import LocalQueue
+from agentd.local.local_queue import _WORKER, LocalQueue
 from agentd.worker.commit.commits import Commit
+from flowctl.model.calls.messages import Outgoing
 
 
 class SteppedQueue(LocalQueue):
@@ -22,6 +23,16 @@ class SteppedQueue(LocalQueue):
         if self._ended:
             super()._commit(self._ended)
         self._read_cancellations()
+
+    def follow(self, former: SteppedQueue) -> None:
+        """Continue the rates of the workers before a restart, which returns their waiting calls."""
+        self._rates._buckets = former._rates._buckets
+        waiting = [call for admission in former._rates.admissions for call in admission.withdraw()]
+        for call in waiting:
+            if not call.place:
+                self._broker.requeue(Outgoing(queue=call.route.queue, message=call.message))
+        if any(call.place for call in waiting):
+            self._control.store.traffic.partitions.give_back(former._partitioned, _WORKER, ())
 
     def _work(self) -> bool:
         has_worked = super()._work()

@@ -52,7 +52,7 @@ class TimeLaws:
             yield f"{name} is too long", seconds < least + spare + slack
 
     def _spare(self, node: Node, seconds: float = 0.0) -> float | None:
-        is_held = {"limit", "fair", "debounce", "batch"} & node.keys.keys()
+        is_held = {"limit", "fair", "debounce", "batch", "rate"} & node.keys.keys()
         return None if is_held or self._flow.cluster else seconds
 
     def _of_start(self, call: Call, node: Node, first: Attempt) -> Claims:

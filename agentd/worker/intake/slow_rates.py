@@ -115,7 +115,7 @@ class SlowRates:
         self.of_sockets = {
             socket.name: rate
             for socket in assignment.sockets
-            if (rate := slow_rate(socket.id, socket.spec.rate))
+            if (rate := slow_rate(socket.scope_of_keys, socket.spec.rate))
         }
         self.all = list(filter(None, (self.of_processor, *self.of_sockets.values())))
         return before != self.all

@@ -13,7 +13,7 @@ class RateRequest(Struct, frozen=True, kw_only=True):
 
     network: str
     owner: str
-    """The ID of the socket or processor that has the rate."""
+    """The ID of the processor that has the rate, or the `scope_of_keys` of the socket."""
     agent: str = ""
     """Only for a rate that applies to each worker separately."""
     interval: float

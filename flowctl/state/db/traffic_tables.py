@@ -263,7 +263,7 @@ class QueueTraitRow(Table):
 
 
 class RateStartRow(Table):
-    """The last start within each slow rate; `owner` is the ID of a socket or processor."""
+    """The last start within each slow rate; `RateRequest` explains the columns."""
 
     network = TextField()
     owner = TextField()

@@ -50,5 +50,6 @@ def test_a_batch_fills_at_the_rate() -> None:
     seen.clear()
     with LocalFlow() as flow:
         store_five.send()
+        assert seen == [[0, 1, 2]]
         flow.advance("1m")
     assert seen == [[0, 1, 2], [3, 4]]

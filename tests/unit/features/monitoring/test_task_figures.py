@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec import structs
 
+from flowctl.broker.base import Depth
 from flowctl.features.graph.drawing import cards
 from flowctl.features.monitoring.pages.task_loads import TaskTable
 from flowctl.features.monitoring.rules.live import STALLED, ProcessorLive, with_state
@@ -19,6 +20,7 @@ from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.fleet import CallReport, LongCall
 from flowctl.model.cluster.queue_ages import oldest_arrival
 from flowctl.model.cluster.reports import Sample
+from flowctl.model.networks.limits import Rate
 from flowctl.model.states import CallStatus, Desired
 from flowctl.services.cluster import socket_pauses
 from tests.support import sample_applications, screen, stores
@@ -170,3 +172,21 @@ def test_a_failure_is_recent_although_its_call_began_long_ago(control) -> None:
     )
     control.store.traffic.recorder.commit([late])
     assert [count for _, count in checks.recent_failures(control)] == [1]
+
+
+def test_the_rate_of_a_task_explains_its_backlog(control) -> None:
+    sample_applications.orders(control)
+    meter = meter_of(control, "orders")
+    sockets = [
+        structs.replace(socket, spec=structs.replace(socket.spec, rate=Rate(calls=2)))
+        if socket.name == "tasks.report"
+        else socket
+        for socket in meter.topology.sockets
+    ]
+    topology = structs.replace(meter.topology, sockets=tuple(sockets))
+    depths = {"orders.tasks.report": Depth(ready=500)}
+
+    reading = replace(meter, topology=topology, depths=depths, paces=()).read()
+    tasks = reading.overlay.sockets
+    assert [name for name, task in tasks.items() if task.is_rate_limited] == ["tasks.report"]
+    assert reading.limit.reason.startswith("its rate allows 2/s")
