@@ -148,6 +148,7 @@ def test_a_key_that_expires_before_its_call_is_due_is_noticed(monkeypatch):
         return entries(database, network, inputs, 0.0)
 
     monkeypatch.setattr(reused_keys, "_entries", without_delay)
+    monkeypatch.setattr(reused_keys, "_KEPT", timedelta())
     assert "AssertionError: gc has deleted the input" in failed_assertions(971)
 
 

@@ -13,7 +13,7 @@ The next send gets B, and the row is A -> B; after another cancellation it is A 
 """
 
 from collections.abc import Iterable, Mapping, Sequence, Set
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any
 from uuid import UUID
 
@@ -271,11 +271,13 @@ def forget_inputs(database: Database, network: str, ids: Iterable[str]) -> None:
         delete(database, TaskEntryRow, TaskEntryRow.network == network, is_input)
 
 
-def is_input_in_use() -> Any:
-    """Return the condition that an entry has the input of a call that is on record."""
+def is_input_in_use(now: datetime) -> Any:
+    """Return the condition that an entry has the input of a call that is on record, or may wait."""
     entry_id = TaskEntryRow.id
-    record = CallRow.select(SQL("1")).where(CallRow.id == fn.SUBSTR(entry_id, len(_INPUT) + 1))
-    return (fn.SUBSTR(entry_id, 1, len(_INPUT)) == _INPUT) & fn.EXISTS(record)
+    call_id = fn.SUBSTR(entry_id, len(_INPUT) + 1)
+    is_recorded = fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.id == call_id))
+    may_wait = TaskEntryRow.at >= now - _KEPT  # a queued or held call has no record
+    return (fn.SUBSTR(entry_id, 1, len(_INPUT)) == _INPUT) & (may_wait | is_recorded)
 
 
 def _entries(database: Database, network: str, inputs: Fingerprints, delay: float) -> list[Row]:

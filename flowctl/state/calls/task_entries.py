@@ -144,7 +144,7 @@ class TaskEntries(Repository):
         """Delete the entries from before a time.
 
         The records of beat stay, and so do the members of chords that have advanced since, and
-        the input of a key whose call is on record.
+        the input of a key whose call is on record or may still wait.
         """
         while not self._expire_some(before, network):
             pass
@@ -158,7 +158,8 @@ class TaskEntries(Repository):
             count.id == fn.SUBSTR(row.id, 1, CHORD_ID_LENGTH),
             count.at >= before,
         )
-        is_unused = ~fn.EXISTS(advanced), ~is_input_in_use(), row.state != BEAT
+        now = self.database.clock.now()
+        is_unused = ~fn.EXISTS(advanced), ~is_input_in_use(now), row.state != BEAT
         return expire(self.database, row, before, *is_unused, *within(row, network=network))[1]
 
 

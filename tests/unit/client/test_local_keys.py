@@ -79,6 +79,14 @@ class Cart:
 def buy(cart: Cart) -> None:
     done.append(cart.discount)
 
+@app.task(webhook={"signature": "stripe"})
+def of_provider(body: dict) -> None:
+    done.append(body["pending"])
+
+@app.task(webhook={"delivery_id": ".id"})
+def with_own_id(body: dict) -> None:
+    done.append(body["pending"])
+
 @app.task
 def scan(letter: str) -> None:
     store.options(key="scan").send(letter * 1_100_000)
@@ -219,6 +227,16 @@ def test_a_stored_fingerprint_of_0_9_0_matches_the_same_arguments():
     )
     assert stored.matches(fingerprint(body, is_named=True))
     assert not stored.matches(fingerprint(b'{"at":[1.5,3]}', is_named=True))
+
+
+def test_only_the_id_of_a_provider_makes_another_body_a_repeat(flow, shop):
+    first, changed = (json.dumps({"id": "e1", "pending": count}).encode() for count in (2, 1))
+    assert flow.deliver(shop.of_provider, first) == flow.deliver(shop.of_provider, changed)
+
+    assert flow.deliver(shop.with_own_id, first) == flow.deliver(shop.with_own_id, first)
+    with pytest.raises(KeyConflict):
+        flow.deliver(shop.with_own_id, changed)
+    assert shop.done == [2, 2]
 
 
 def test_each_value_of_a_list_runs_once_whoever_sends_it(flow, shop):

@@ -214,9 +214,16 @@ def test_a_key_is_free_again_without_its_record(shop: Flow) -> None:
     assert charge.send(19).status == "queued"
 
 
-def test_the_input_of_a_key_expires_with_the_records(shop: Flow) -> None:
+def test_the_input_of_a_queued_call_outlasts_the_records(
+    shop: Flow, monkeypatch: pytest.MonkeyPatch
+) -> None:
     charge, control = shop.tasks.charge.options(key="order-17"), shop._session.control
     charge.send(18)
+    control.store.traffic.entries.expire(control.clock.now())
+    with pytest.raises(KeyConflict):
+        charge.send(19)
+
+    monkeypatch.setattr("flowctl.state.calls.reused_keys._KEPT", timedelta())
     control.store.traffic.entries.expire(control.clock.now())
     assert control.store.dump()["task_entry"] == []
 
