@@ -69,6 +69,7 @@ from flowctl.portable.tasks.handles import DeclaredTask
 from flowctl.recipe.load.embedding import entry
 from flowctl.services.calls.replies import PendingCall, PendingNetwork, to_pending_call
 from flowctl.services.control import Control
+from flowctl.services.networks import embedded, embedded_recipes, sockets
 from flowctl.services.runs.run_results import RunEnd
 from flowctl.services.waiting import ConditionState
 lazy from agentd.local.shared_flow import LOCK, SharedFlow
@@ -83,7 +84,7 @@ lazy from flowctl.services.calls import (
     webhooks,
 )
 lazy from flowctl.services.local import imported_code, private_instances, run_recipe
-lazy from flowctl.services.networks import embedded, embedded_recipes, sockets
+lazy from flowctl.services.records import keys
 
 _ALL = 1 << 30
 
@@ -263,7 +264,8 @@ class LocalFlow:
         if isinstance(delivery, webhooks.Verification):
             return None
         argument_checks.check_loaded(socket, [delivery.payload], is_delivery=True)
-        return self._send(socket, delivery.payload, delivery.options, ids=delivery.ids)
+        ids = keys.latest_ids(self._control, socket.network, delivery.options, delivery.ids)
+        return self._send(socket, delivery.payload, delivery.options, ids=ids)
 
     def pause(self) -> None:
         """Only record further sends, until `resume`."""
