@@ -181,10 +181,6 @@ class _Course:
             {(a.socket, a.input) for a in self.trial.ledger.lost()},
         )
         try:
-            if self.trial.has_forgotten_key:
-                raise Unspecified(
-                    "retention has deleted a key before its repeat arrived", Cause.STORAGE
-                )
             if self._was_interrupted:
                 self.continues = flow.ending == "retry"
                 raise Unspecified(_INTERRUPTED, Cause.CRASH)
@@ -278,10 +274,6 @@ class _Course:
             self.outcome.violations += self._state_laws.early_ends(observed)
             return
         try:
-            if self.trial.has_forgotten_failures:
-                raise Unspecified(
-                    "retention has deleted a failure that an error plug took", Cause.STORAGE
-                )
             if self._was_interrupted:
                 raise Unspecified(_INTERRUPTED, Cause.CRASH)
             self.trial.refuse_later_expiries(observed)

@@ -80,7 +80,8 @@ class _InterruptedRuntime(local.LocalRuntime):
         flow = self._trial.flow
         self._pending = list(flow.operations)
         self._random = Random(f"choices/{flow.seed}")
-        self._operations = operations.Operations(self, self._random)
+        retries = flow.ending not in ("cancel", "give up")
+        self._operations = operations.Operations(self, self._random, ends_with_retry=retries)
         # No cluster keeps a duplicate for as long as it keeps records.
         has_gc = any(name == "gc" for _, name in flow.operations)
         self._delivery = DrawnOrder(flow.seed, repeats=0.0 if has_gc else 0.1)
@@ -114,8 +115,6 @@ class _InterruptedRuntime(local.LocalRuntime):
             getattr(self._operations, name)()
         trial.operations += 1
         trial.has_forgotten_records = self._operations.has_forgotten_records
-        trial.has_forgotten_failures = self._operations.has_forgotten_failures
-        trial.has_forgotten_key = self._operations.has_forgotten_key
         trial.forgotten_calls = self._operations.forgotten_calls
         trial.forgotten_runs = self._operations.forgotten_runs
         trial.released_retries = self._operations.released_retries

@@ -38,15 +38,13 @@ def emptying(control: Control, queue: str) -> Iterator[None]:
 
 @contextmanager
 def keeping_tags_and_keys(control: Control) -> Iterator[None]:
-    """Retention keeps the tags of a run with a waiting message, and the input of a key that is not due."""
+    """Retention keeps the tags of a run with a waiting message, and the input of its key."""
     messages = _waiting_messages(control)
-    now = control.clock.now()
-    delayed = [own for own in messages if own.delayed_until and not own.reason]
-    keys = {f"key-{message.id}" for message in delayed if message.delayed_until > now}
+    keys = {f"key-{message.id}" for message in messages}
     kept_keys = keys & _entries(control)
     kept_tags = {own.run_id: tags.of_run(control, own.run_id) for own in messages}
     yield
-    assert kept_keys <= _entries(control), "gc has deleted the input of a delayed key"
+    assert kept_keys <= _entries(control), "gc has deleted the input of a waiting key"
     if all(processor.spec.track is Track.ALL for processor in control.store.flows.processors()):
         found = {run: tags.of_run(control, run) for run in kept_tags}
         assert found == kept_tags, "gc has deleted the tags of an open run"

@@ -6,12 +6,11 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from random import Random
-from typing import Protocol
+from typing import Any, Protocol
 from unittest.mock import patch
 
 from flowctl.errors import RecipeError, Refused
 from flowctl.features.backup.services import backups, task_files
-from flowctl.model.addresses import DEAD
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
@@ -25,6 +24,8 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renaming, undo
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
+from flowctl.state.db.traffic_tables import CallRow
+from flowctl.state.records.retention import expired_calls
 from tests.simulation import operation_laws, trial
 from tests.simulation.graph import HOME
 from tests.simulation.recipes import Document
@@ -53,14 +54,11 @@ class Stage(Protocol):
 class Operations:
     """Each public method without parameters is an operation."""
 
-    def __init__(self, stage: Stage, random: Random) -> None:
+    def __init__(self, stage: Stage, random: Random, *, ends_with_retry: bool = False) -> None:
+        self._ends_with_retry = ends_with_retry
         self._stage = stage
         self._random = random
         self.has_forgotten_records = False
-        self.has_forgotten_failures = False
-        """Whether a failure has neither a record nor a dead letter any more, so that it cannot be retried."""
-        self.has_forgotten_key = False
-        """Whether a repeated send was still queued when the record of its key was deleted, so that it runs."""
         self.forgotten_calls: dict[str, Call] = {}
         """The ended calls as they were before each collection."""
         self.forgotten_runs: list[tuple[str, float, bool]] = []
@@ -82,22 +80,29 @@ class Operations:
         self._stage.run_scheduler()
 
     def gc(self) -> None:
-        """Delete all records that retention could delete if the flow had paused for weeks."""
+        """Delete all records that retention could delete if the flow had paused for weeks.
+
+        The user retries a failure that an error plug took within the retention time, or never.
+        """
         control = self._stage.control
-        failed = CallFilter(status=(CallStatus.FAILED,), limit=_ALL)
-        before = {call.id for call in control.store.traffic.calls.page(failed)[0]}
+        failed = CallFilter(status=(CallStatus.FAILED,), limit=_ALL, all_records=True)
+        handled = [call for call in control.store.traffic.calls.page(failed)[0] if call.outputs]
+        runs = sorted({call.run_id for call in handled}) if self._ends_with_retry else []
+
+        def expired_except_handled(*arguments: Any) -> list[Any]:
+            return [*expired_calls(*arguments), CallRow.run_id.not_in(runs)]
+
         first = {call.id for call in self._records() if call.id == call.run_id}
         self.forgotten_calls |= {c.id: c for c in self._records() if c.status in TERMINAL}
-        with operation_laws.keeping_tags_and_keys(control):
+        with (
+            operation_laws.keeping_tags_and_keys(control),
+            patch("flowctl.state.calls.calls.expired_calls", expired_except_handled),
+        ):
             retention.collect(
                 control, [Age(kind=kind, seconds=0) for kind in ("calls", "events", "samples")]
             )
         self.has_forgotten_records = True
         self._note_forgotten(first)
-        kept = {call.id for call in control.store.traffic.calls.page(failed)[0]}
-        dead = [name for name in self._filled_queues(control) if name.endswith(DEAD)]
-        letters = {letter.id for name in dead for letter in queues.all_messages(control, name)}
-        self.has_forgotten_failures |= bool(before - kept - letters)
 
     def _records(self) -> list[Call]:
         return self._stage.control.store.traffic.calls.page(CallFilter(limit=_ALL))[0]
@@ -108,12 +113,7 @@ class Operations:
         gone = first_calls - {call.id for call in kept}
         unended = {call.run_id for call in kept if call.status not in TERMINAL}
         now = control.clock.now().timestamp()
-        filled = self._filled_queues(control)
-        queued = [message for name in filled for message in queues.all_messages(control, name)]
-        self.has_forgotten_key |= any(message.id in gone for message in queued)
-        # The repeat of a key that has expired starts its run anew.
-        repeated = {message.id for message in queued if message.keyed} - unended
-        self.forgotten_runs += [(run, now, run in unended) for run in sorted(gone - repeated)]
+        self.forgotten_runs += [(run, now, run in unended) for run in sorted(gone)]
 
     def pause(self) -> None:
         """Pause a processor or a single task, and resume it."""

@@ -92,10 +92,6 @@ class StateLaws:
         waits_for_rate = lead > 0 and "rate" in self._flow.nodes[send.target].keys
         return abs(lead) < self._trial.slack or waits_for_rate
 
-    def _repeats_deleted_key(self, run: str) -> bool:
-        """Return whether a run was sent twice, and gc has deleted a key before its repeat arrived."""
-        return self._trial.has_forgotten_key and self._trial.sends_by_run()[run].form == "twice"
-
     def early_ends(self, observed: Observed) -> list[Violation]:
         """Check the claims so far, and forget them: the user may now retry."""
         found = []
@@ -117,7 +113,7 @@ class StateLaws:
             if new := [attempt for attempt in late if attempt.call not in done]:
                 detail = f'{new[0].socket} ran after {view} had reported "{claim.text}"'
                 found.append(Violation("run is reported as ended too early", detail))
-            elif late and not self._repeats_deleted_key(run):
+            elif late:
                 found.append(Violation("call ran again", late[0].socket))
         self._claims.clear()
         while self._trial.forgotten_runs:

@@ -116,8 +116,6 @@ class Trial:
         self.is_repaired = False
         self.operations = 0
         self.has_forgotten_records = False
-        self.has_forgotten_failures = False
-        self.has_forgotten_key = False
         self.forgotten_runs: list[tuple[str, float, bool]] = []
         self.released_retries: set[str] = set()
         self.decided_at: dict[tuple[str, str], float] = {}

@@ -8,7 +8,6 @@ class Cause(Enum):
     BRANCHES = "branches run in parallel, so either may fail first"
     CRASH = "the effect of a function and its record are two commits"
     CLOCK = "an expiry races with work that takes time"
-    STORAGE = "storage is finite, so retention deletes the records of ended runs"
 
 
 class Unspecified(Exception):
