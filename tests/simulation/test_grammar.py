@@ -35,6 +35,7 @@ NOT_DRAWN = {
     "only replaces the input in records and failures": "processors.sockets.hide_input",
     "is drawn by the kind `events`": "processors.sockets.named_by",
     "only wraps the result": "processors.sockets.with_approver",
+    "acts only on a result of None, which no drawn function returns": "plugs.none_as_default",
     "starts a run from outside, as the drawn sends do": "processors.sockets.webhook processors.sockets.at",
     "acts only after an outage of the scheduler": "processors.sockets.catchup",
     "makes a call fail only in a loop that is longer than the drawn ones": "processors.sockets.max_rounds",
