@@ -18,12 +18,14 @@ from agentd.worker.intake.consumer import (
     Windows,
     kind_of_lane,
     rank_of_lane,
+    ranked_lane,
 )
 from agentd.worker.intake.partition_demand import Demand, PartitionIntake
 from agentd.worker.intake.prefetch import Holding, Load, decide, is_outdated
 from agentd.worker.intake.task_turns import LaneTurns
 from agentd.worker.intake.triage import Triage, lane_of
 from flowctl.model.addresses import QueueName
+from flowctl.model.calls.messages import PRIORITIES, rank_of
 from flowctl.model.cluster.placement import Assignment
 
 _RATE_SECONDS = 0.5
@@ -194,7 +196,7 @@ class PrefetchControl:
         by_lane = Counter(map(self._lane_of, running))
         owed = self._lane_turns.next_lane
 
-        prefetch = {GATHERS: MAX_GATHERED if self.is_open and not self._has_stuck_gathers else 0}
+        prefetch = self._prefetch_of_gathers()
         for lane in (_HELD, *self._consumer.call_lanes(self._triage.separate)):
             socket = kind_of_lane(lane)
             yields = owed not in (None, lane) and rank_of_lane(lane) >= rank_of_lane(owed or lane)
@@ -203,6 +205,20 @@ class PrefetchControl:
                 calls = self._prefetch_of_socket(socket, calls, running, most, yields=yields)
             prefetch[lane] = calls
         return prefetch
+
+    def _prefetch_of_gathers(self) -> dict[str, int]:
+        """Return 0 where a slow rate has paused: a call that it gave back would return at once."""
+        now = self._admission.clock.monotonic()
+        slow_rates = self._admission.slow_rates
+        is_paused = slow_rates.of_processor and now < slow_rates.of_processor.paused_until
+        is_open = self.is_open and not (self._has_stuck_gathers or is_paused)
+
+        return {GATHERS: MAX_GATHERED if is_open else 0} | {
+            ranked_lane(f"{GATHERS}:{socket}", rank_of(priority)): 0
+            for socket, rate in slow_rates.of_sockets.items()
+            if now < rate.paused_until
+            for priority in PRIORITIES
+        }
 
     def _lane_of(self, call: ActiveCall) -> str:
         """Return the lane whose prefetch counts a call; empty if none does."""

@@ -5,7 +5,7 @@ prefetch, or would fill the shared prefetch and keep the calls of other sockets 
 
 - Values for gathers are only stored, and thousands of them lead to one call. With the prefetch of
   long calls, a worker would receive them one at a time.
-- The calls of a socket with a rate wait in the worker.
+- The calls of a socket with a rate wait in the worker, or a slow rate pauses their lanes.
 - Batches need a multiple of the prefetch.
 - A socket whose calls wait for room in a full queue moves to a separate lane meanwhile.
 
