@@ -161,7 +161,7 @@ def test_an_operator_continues_a_composition_that_a_task_returned(team: Team) ->
     assert traffic.calls.get("task").status is CallStatus.WAITING
 
 
-def test_only_agents_read_saved_folders_and_each_writes_only_its_own(team: Team) -> None:
+def test_developers_read_no_saved_folder_and_each_host_writes_only_its_own(team: Team) -> None:
     of_h1, of_h2 = FolderKey("shop", "h1"), FolderKey("shop", "h2")
     team.add("hosts_developer", Role.DEVELOPER)
     with team.store("hosts_h1") as h1, team.store("hosts_h2") as h2:

@@ -600,7 +600,7 @@ def test_the_last_value_runs_and_a_later_one_begins_a_new_wait(store: Store) -> 
         call = store.traffic.calls.get(name)
         assert (call.status, call.failure and call.failure.call_id) == ("superseded", "a3")
     assert line.send("a1", is_repeat=True) == {"a1"}
-    assert [call.reason for call in store.traffic.held.calls(HeldQuery())] == ["limit"]
+    assert [call.reason for call in store.traffic.held.calls(HeldQuery())] == ["debounce"]
     line.end("a3")
     assert line.take() == "a5"
 

@@ -10,7 +10,7 @@ from flowctl.errors import Conflict
 from flowctl.model.states import Desired
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import recipes, undo
+from flowctl.services.networks import plan_rights, undo
 from flowctl.state.store import Store
 from tests.support import stores
 
@@ -30,7 +30,7 @@ def control(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
 def test_another_object_is_not_reverted(control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
     # `check_links` runs after the plan, and before the transaction.
     monkeypatch.setattr(
-        recipes, "check_links", lambda *_: processors.request(control, "store", Desired.PAUSED)
+        plan_rights, "check_links", lambda *_: processors.request(control, "store", Desired.PAUSED)
     )
     undo.undo(control)
     assert processors.find(control, "parse").spec.concurrency == 1
@@ -38,7 +38,9 @@ def test_another_object_is_not_reverted(control: Control, monkeypatch: pytest.Mo
 
 
 def test_the_same_object_is_a_conflict(control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(recipes, "check_links", lambda *_: processors.scale(control, "parse", "5"))
+    monkeypatch.setattr(
+        plan_rights, "check_links", lambda *_: processors.scale(control, "parse", "5")
+    )
     with pytest.raises(Conflict, match="processor parse changed since then"):
         undo.undo(control)
     assert processors.find(control, "parse").spec.concurrency == 5

@@ -1612,8 +1612,8 @@ SAVED_FOLDER = Declaration(
     network=_BY_FOREIGN_KEY,
     # An agent reads and takes over the copy of another one, whose host it replaces.
     rights=Rights(
-        reads="agent",
-        writes={"agent": "INSERT, UPDATE (agent), DELETE"},
+        reads="administer",
+        writes={"agent": "SELECT, INSERT, UPDATE (agent), DELETE"},
         limits={"INSERT": OF_HOST, "UPDATE": "TRUE", "DELETE": OF_HOST},
         updated=OF_HOST,
     ),

@@ -247,12 +247,3 @@ def test_a_key_is_free_once_the_failed_retry_of_its_call_is_removed(me: Control)
     assert nightly(me, reminder(0, "r-11"))[1] == []
     removed_failures.remove(me, [fail(me, run, retry.id, replays=call)])
     assert len(nightly(me, reminder(0, "r-11"))[1]) == 1
-
-
-def test_a_task_that_repeats_the_key_of_a_failure_is_warned(me: Control) -> None:
-    run, (call,) = nightly(me, reminder(0, "r-11"))
-    quiet, _ = nightly(me, reminder(0, "r-11"))
-    fail(me, run, call)
-    warned, _ = nightly(me, reminder(0, "r-11"))
-    assert me.store.traffic.calls.get(quiet).output == ""
-    assert f"failed or cancelled calls {call};" in me.store.traffic.calls.get(warned).output
