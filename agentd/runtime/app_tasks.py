@@ -39,6 +39,8 @@ class ModuleApplication(Application):
         self._code_folder = ""
         """Where child processes import such code from."""
         self._is_typed = bool(setup.get("typed"))
+        self._is_built_in = bool(setup.get("built_in"))
+        """Whether it is from flowctl's library, whose tasks hand JSON to files and servers."""
         self._batches = setup.get("batches") or ()
         """The names of the functions that take lists."""
         self._webhooks = setup.get("webhooks") or ()
@@ -73,7 +75,10 @@ class ModuleApplication(Application):
             from .typed import TypedTask  # its imports take time
 
             return TypedTask(function, self._wait, is_webhook=is_webhook)
-        return Task(function)
+
+        task = Task(function)
+        task.reads_json = task.keeps_digits = self._is_built_in
+        return task
 
     def faulty_task(self, name: str) -> Task:
         """Return the function as the module has it."""

@@ -22,7 +22,7 @@ from .outcome_frames import send_outcome
 from .outputs import Emitter
 from .tasks import MAKE, OFFERED, Output, Task
 from .typed import TypedTask, context_of, dump_result
-from .values import BYTES, Fault, Outcome, encode, parse, read_input, with_digits
+from .values import BYTES, Fault, Outcome, encode, parse, read_input, read_plain, with_digits
 from .wire import COLLECTED, EMIT, FRAME, Wire
 
 _MOST_BYTES = 192 << 20
@@ -74,7 +74,7 @@ class BatchTask(TypedTask):
         *,
         is_webhook: bool = False,
     ) -> None:
-        self._is_typed = is_typed
+        self.is_typed = is_typed
         super().__init__(function, wait, is_webhook=is_webhook)
         if not is_typed:
             self.arguments = Task(self.function).arguments
@@ -82,7 +82,7 @@ class BatchTask(TypedTask):
 
     def _make_signature(self) -> Signature:
         skipped, offered = (int(self.declared.takes_context), ()) if self.declared else (0, OFFERED)
-        return Signature(self.function, skipped, offered, is_batch=True, is_typed=self._is_typed)
+        return Signature(self.function, skipped, offered, is_batch=True, is_typed=self.is_typed)
 
     def start(self, batch: dict[str, Any], body: bytes, limit: int) -> Outcome | Awaitable[Outcome]:
         """Run the function with the valid inputs of a batch; the others fail alone."""
@@ -125,11 +125,13 @@ class BatchTask(TypedTask):
         member.offered = {name: MAKE[name](head) for name in self.offers if name != "output"}
         offered = {**member.offered, "output": None} if "output" in self.offers else member.offered
         try:
-            values = self._by_name(read_input(head, body, keeps_marks=self._is_typed), head)
-            member.args, kwargs = self._load(values, offered)
+            member.args, kwargs = self._load(self._by_name(self._read(head, body), head), offered)
         except Mismatch as error:
-            raise Fault("schema" if self._is_typed else "malformed", str(error)) from None
+            raise Fault("schema" if self.is_typed else "malformed", str(error)) from None
         member.kwargs = {**self._signature.keyword_defaults, **kwargs}
+
+    def _read(self, head: dict[str, Any], body: bytes) -> Any:
+        return read_input(head, body, keeps_marks=True) if self.is_typed else read_plain(head, body)
 
     def _call_with_lists(self, members: list[_Member]) -> Any:
         args = [list(column) for column in zip(*(member.args for member in members), strict=False)]
@@ -149,8 +151,9 @@ class BatchTask(TypedTask):
             member.fail(result)
             return
         try:
-            result = dump_result(self._result, result) if self._is_typed else result
-            outcome = Emitter(member, member.head, member.offered, limit).finish(result, False)
+            result = dump_result(self._result, result) if self.is_typed else result
+            emitter = Emitter(member, member.head, member.offered, limit, is_typed=self.is_typed)
+            outcome = emitter.finish(result, False)
         except Fault as fault:
             member.fail(fault)
             return

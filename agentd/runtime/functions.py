@@ -22,7 +22,17 @@ from .monitoring import OPENTELEMETRY, SENTRY, flush, monitored
 from .outputs import PLAIN, Emitter
 from .state import State, note_changes
 from .tasks import MAKE, Task
-from .values import JSON, Fault, Outcome, may_have_fractions, read_input, with_digits, write_value
+from .values import (
+    JSON,
+    Fault,
+    Outcome,
+    may_have_fractions,
+    read_input,
+    read_plain,
+    with_digits,
+    write_plain,
+    write_value,
+)
 from .wire import Wire
 
 if TYPE_CHECKING:
@@ -148,12 +158,14 @@ class Python:
             task: Any = self._tasks.get(call["task"]) or self._find(call["task"])
             return task.start(call, body, self._limit)  # type: ignore[no-any-return]
 
-        result, offered = self._call(call["task"], call, body)
+        function = self._tasks.get(call["task"]) or self._find(call["task"])
+        result, offered = self._call(function, call, body)
+        write = write_value if function.is_typed else write_plain
         if not offered and type(result) in PLAIN and "credits" not in call:
-            content_type, body = write_value(result, self._limit, call)
+            content_type, body = write(result, self._limit, call)
             return Outcome(content_type, body)
 
-        emitter = Emitter(wire, call, offered, self._limit)
+        emitter = Emitter(wire, call, offered, self._limit, is_typed=function.is_typed)
         if inspect.isgenerator(result):
             return emitter.finish(emitter.exhaust(result), True)
         if inspect.isasyncgen(result) or inspect.isawaitable(result):
@@ -163,15 +175,18 @@ class Python:
     def _complete(self, started: Outcome | Awaitable[Outcome]) -> Outcome:
         return started if isinstance(started, Outcome) else self._wait(started)
 
-    def _call(self, name: str, call: dict[str, Any], body: bytes) -> tuple[Any, dict[str, Any]]:
-        task = self._tasks.get(name) or self._find(name)
+    def _call(self, task: Task, call: dict[str, Any], body: bytes) -> tuple[Any, dict[str, Any]]:
         if task.keeps_digits and ("parts" in call or may_have_fractions(body)):
             return with_digits(call, lambda: self._call_task(task, call, body))
         return self._call_task(task, call, body)
 
     @staticmethod
     def _call_task(task: Task, call: dict[str, Any], body: bytes) -> tuple[Any, dict[str, Any]]:
-        value = read_input(call, body, keeps_marks=task.keeps_marks)
+        if task.is_typed or task.reads_json:
+            value = read_input(call, body, keeps_marks=task.is_typed)
+        else:
+            value = read_plain(call, body)
+
         offered = {name: MAKE[name](call) for name in task.offers} if task.offers else {}
         return task.call(value, call, offered), offered
 
@@ -179,7 +194,7 @@ class Python:
         """Pass on the input unchanged, with the names of the functions that it satisfies."""
         routes = []
         for name, test in call["tests"].items():
-            answer = self._call(test, call, body)[0]
+            answer = self._call(self._tasks.get(test) or self._find(test), call, body)[0]
             if self._wait(answer) if inspect.isawaitable(answer) else answer:
                 routes.append(name)
         if "parts" in call:

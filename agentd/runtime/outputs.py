@@ -13,7 +13,7 @@ from contextlib import closing, contextmanager
 from typing import Any
 
 from .temporary_files import temporary_files
-from .values import LARGE, Fault, Outcome, encode, has_files, write_value
+from .values import LARGE, Fault, Outcome, encode, has_files, write_plain, write_value
 from .wire import YIELD, Wire
 
 PLAIN = frozenset({type(None), bool, int, float, str, list, dict, tuple})
@@ -89,8 +89,18 @@ class Credits:
 class Emitter:
     """Sends the outputs of one call."""
 
-    def __init__(self, wire: Wire, call: dict[str, Any], offered: dict[str, Any], cap: int) -> None:
+    def __init__(
+        self,
+        wire: Wire,
+        call: dict[str, Any],
+        offered: dict[str, Any],
+        cap: int,
+        *,
+        is_typed: bool = False,
+    ) -> None:
         self._wire = wire
+        self._write = write_value if is_typed else write_plain
+        """For what the function returns or yields; no converter sees the values in `plugs`."""
         self._id = call["id"]
         self._limit = cap
         self._known = call.get("plugs") or ()
@@ -157,7 +167,7 @@ class Emitter:
         if self._has_routed:
             self._keep_routes(routes)
 
-        content_type, body = write_value(result, self._limit, self._call)
+        content_type, body = self._write(result, self._limit, self._call)
         return Outcome(content_type, body, generator, routes)
 
     def _compose(self, composition: Any, generator: bool) -> Outcome:
@@ -204,23 +214,23 @@ class Emitter:
             plugs = _plugs_of(value)
             # The result of a step lists each value once, unless it names no plug.
             for name in plugs[:1] if self._call.get("is_step") else plugs:
-                self._send(value.result, name)
+                self._send(value.result, name, self._write)
         else:
-            self._send(value, None)
+            self._send(value, None, self._write)
 
     def _empty_plugs(self) -> None:
         plugs = self._offered.get("plugs")
         while plugs:
             name = next(iter(plugs))
-            self._send(plugs.pop(name), name)
+            self._send(plugs.pop(name), name, write_plain)
 
-    def _send(self, value: Any, plug: str | None) -> None:
+    def _send(self, value: Any, plug: str | None, write: Callable[..., tuple[str, bytes]]) -> None:
         routes = None
         if plug is not None:
             self._check(plug)
         elif self._is_stream:
             self._keep_routes(routes := self._chosen())
-        content_type, body = write_value(value, self._limit, self._call)
+        content_type, body = write(value, self._limit, self._call)
         head = {"id": self._id, "plug": plug, "content_type": content_type}
         if routes is not None:
             head["routes"] = routes

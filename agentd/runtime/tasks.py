@@ -26,10 +26,12 @@ class Task:
     """The JSON Schema of the result, if the task is typed."""
     module = ""
     """What is recorded as its module, if not that of its processor."""
-    keeps_marks = False
-    """Whether its input keeps its marks, which only converters read."""
+    is_typed = False
+    """Whether converters read its input and write its results."""
+    reads_json = False
+    """Whether it gets only the JSON of its input, without the types that marks name."""
     keeps_digits = False
-    """Whether a number of its input may become a `Decimal` (`written_numbers.py`)."""
+    """Whether a number of its input may become a `Decimal` or be written (`written_numbers.py`)."""
     declared: Any = None
     """The `flowctl.Task`, if an app declared it."""
 

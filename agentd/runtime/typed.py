@@ -39,7 +39,7 @@ class TypedTask(Task):
     The task of an `App` has no reserved parameters.
     """
 
-    keeps_marks = True
+    is_typed = True
 
     def __init__(
         self, function: Callable[..., Any], wait: Callable[[Any], Any], *, is_webhook: bool = False

@@ -8,7 +8,8 @@ A *reference* is a JSON object such as `{"$flowctl": ID, "type": "list", "size":
 value that is not JSON has no file: its ID is `""`, and its bytes are in the member `data`. An
 object that has the key `$flowctl` but not this form is ordinary data (`references.is_reference`).
 
-The key `$flowctl_unset` of an object has its marks (`type_marks.py`); only typed tasks keep it.
+The key `$flowctl_unset` of an object has its marks (`type_marks.py`); converters read it for
+typed tasks, and `plain_values.py` for other functions.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable
+from functools import cache
 from typing import Any, NoReturn, TypeVar
 
 T = TypeVar("T")
@@ -25,6 +27,8 @@ JSON = "application/json"
 BYTES = "application/octet-stream"
 MARK = b'"$flowctl"'
 """The key of a reference; not that of marks."""
+_SIGN = ord("$")
+_SCALARS = frozenset({str, int, float, bool, type(None)})
 _FRACTION = re.compile(rb"[\s:,\[]-?\d+[.eE]")
 LARGE = 1 << 20
 """As in `flowctl.portable.formats.references`, which is loaded only if a call needs it."""
@@ -191,6 +195,21 @@ def read_input(call: dict[str, Any], body: bytes, *, keeps_marks: bool = False) 
     return values if call.get("named") else list(values.values())
 
 
+def read_plain(call: dict[str, Any], body: bytes) -> Any:
+    """Return the input of a function without `typed`, with the types that its marks name."""
+    if _SIGN not in body:
+        return read_input(call, body)
+
+    from flowctl.portable.formats.references import may_have_marks
+
+    if not may_have_marks(body):
+        return read_input(call, body)
+
+    from flowctl.portable.converters.plain_values import load_plain  # its imports take time
+
+    return load_plain(read_input(call, body, keeps_marks=True))
+
+
 def _is_json(content_type: str) -> bool:
     bare = content_type.partition(";")[0].strip().lower()
     return bare in ("", JSON) or bare.endswith("+json")
@@ -221,6 +240,29 @@ def write_value(
     if 0 < limit < len(body):
         raise Fault("TooLarge", f"the result has {len(body)} bytes, the limit is {limit}")
     return content_type, body
+
+
+def write_plain(value: Any, limit: int, call: dict[str, Any]) -> tuple[str, bytes]:
+    """Return the same as `write_value` for a value that no converter has seen."""
+    if type(value) in _SCALARS or not _plain_json().is_changed_by_json(value):
+        return write_value(value, limit, call)
+
+    from flowctl.portable.converters.plain_values import dump_plain  # its imports take time
+    from flowctl.portable.formats.written_numbers import keeping_digits
+
+    with keeping_digits():
+        try:
+            written = dump_plain(value)
+        except (TypeError, RecursionError) as error:
+            raise Fault("result", f"the result cannot be sent as JSON: {error}") from error
+        return write_value(written, limit, call, dump=dump_digits)
+
+
+@cache
+def _plain_json() -> Any:
+    from flowctl.portable.formats import plain_json  # not importable earlier
+
+    return plain_json
 
 
 def has_files(body: bytes) -> bool:

@@ -40,11 +40,13 @@ from flowctl.client.values import (
     Duration,
     arguments,
     delay_seconds,
+    json_payload,
     options_of,
     payload,
     payload_of,
     timeout_seconds,
     value_of,
+    with_marks,
 )
 from flowctl.errors import CallFailed, InvalidInput, NotFound, Refused, TimedOut
 from flowctl.model.addresses import address_of, split_name
@@ -235,7 +237,7 @@ class LocalFlow:
         if named and (argument or not isinstance(value, DICTS)):
             raise InvalidInput("`named` needs a dictionary of all arguments, and no `argument`")
         given = (
-            arguments(dict(value))
+            arguments(with_marks(dict(value)))
             if named and isinstance(value, DICTS)
             else payload(value, argument)
         )
@@ -257,7 +259,7 @@ class LocalFlow:
                 422.
         """
         if not isinstance(body, bytes):
-            body = body.encode() if isinstance(body, str) else payload(body).body
+            body = body.encode() if isinstance(body, str) else json_payload(body).body
         socket = self._with_function(self._socket(webhook))
         lower_headers = {name.lower(): value for name, value in (headers or {}).items()}
         delivery = webhooks.read(socket, lower_headers, body)

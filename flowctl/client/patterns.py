@@ -23,7 +23,14 @@ from flowctl.base.clock import within
 from flowctl.client.handles import Handle
 from flowctl.client.streams import AHEAD, aresults, handles, results
 from flowctl.client.threads import in_thread
-from flowctl.client.values import Duration, as_given, delay_seconds, payload, timeout_seconds
+from flowctl.client.values import (
+    Duration,
+    as_given,
+    delay_seconds,
+    json_payload,
+    payload,
+    timeout_seconds,
+)
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import reference_to
 from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
@@ -387,7 +394,7 @@ def bind_socket(
 
 
 def _json(value: object) -> str:
-    encoded = payload(value)
+    encoded = json_payload(value)
     if encoded.content_type != JSON or isinstance(encoded, ObjectPayload):
         raise InvalidInput(
             "bytes, files, arrays and tables cannot be bound to a step",

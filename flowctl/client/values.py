@@ -1,7 +1,7 @@
 """Converts the values and durations that callers give, and the results that they get.
 
 None, booleans, numbers, text, lists and dictionaries with text as keys are sent as JSON; a tuple
-becomes a list. Bytes, files, arrays and tables are sent in their own formats, also as parts
+gets a mark. Bytes, files, arrays and tables are sent in their own formats, also as parts
 of a value. Values that JSON would change are refused.
 
 A duration is seconds, text, a `timedelta`, or the `datetime` of its end.
@@ -21,9 +21,9 @@ from flowctl.model.calls.values import BYTES, JSON, Value
 from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.masked_originals import with_originals
-from flowctl.portable.formats.references import MARK
+from flowctl.portable.formats.plain_json import is_changed_by_json
+from flowctl.portable.formats.references import MARK, may_have_marks
 from flowctl.portable.formats.type_marks import split
-from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.formats.written_numbers import (
     fraction_reader,
     keeping_digits,
@@ -32,6 +32,7 @@ from flowctl.portable.formats.written_numbers import (
 from flowctl.portable.tasks.durations import to_delay, to_seconds
 from flowctl.portable.tasks.sending import Request
 from flowctl.services.control import Control
+lazy from flowctl.portable.converters.plain_values import dump_plain, load_plain
 lazy from flowctl.portable.formats.snapshots import snapshot
 lazy from flowctl.portable.formats.value_files import placeholder
 lazy from flowctl.portable.tasks.compositions import refuse_endless
@@ -64,6 +65,17 @@ def payload(value: object, argument: str = "") -> Payload:
     Raises:
         InvalidInput: the value cannot be converted to JSON.
     """
+    return _payload(with_marks(value), argument)
+
+
+def json_payload(value: object) -> Payload:
+    """Return the same as `payload` without marks, for an expression or the body of a request."""
+    encoded = _payload(value, "")
+    _refuse_keys(value)
+    return encoded
+
+
+def _payload(value: object, argument: str) -> Payload:
     if isinstance(value, _BINARY):
         return Payload(body=bytes(value), content_type=BYTES, argument=argument)
     try:
@@ -73,10 +85,23 @@ def payload(value: object, argument: str = "") -> Payload:
     except (TypeError, ValueError) as error:
         raise InvalidInput(f"this value cannot be sent: {error}", remedy=_REMEDY) from error
     json_text.refuse_deep(body)
-    _refuse_keys(value)
     if has_objects:
         return ObjectPayload(b"", argument=argument, value=value)
     return Payload(body=body, argument=argument)
+
+
+def with_marks(value: object) -> Any:
+    """Return a value whose tuples and other collections keep their types; raises `InvalidInput`."""
+    if not is_changed_by_json(value):
+        return value
+    try:
+        written = dump_plain(value)
+    except RecursionError as error:
+        raise json_text.too_deep() from error
+    except TypeError as error:
+        raise InvalidInput(f"this value cannot be sent: {error}", remedy=_REMEDY) from error
+    _refuse_keys(value)
+    return written
 
 
 def arguments(values: dict[str, Any]) -> Payload:
@@ -96,7 +121,7 @@ def payload_of(request: Request) -> Payload:
     if not request.is_for_join:
         return arguments(request.arguments)
     ((name, value),) = split(request.arguments)[0].items()
-    return payload(value, name)
+    return _payload(value, name)
 
 
 def as_given(values: Iterable[object]) -> Iterator[object]:
@@ -112,11 +137,11 @@ def snapshots(values: Iterable[object]) -> Iterator[object]:
     """Yield a snapshot of each value; their source may reuse one object.
 
     Raises:
-        InvalidInput: a value is nested too deeply.
+        InvalidInput: a value is nested too deeply, or has a key that is not text.
     """
     for value in values:
         try:
-            kept = snapshot(value)
+            kept = snapshot(with_marks(value))
         except RecursionError as error:
             raise json_text.too_deep() from error
         yield kept
@@ -131,7 +156,7 @@ def _check(value: object) -> tuple[bytes, bool]:
 
 
 def _refuse_keys(value: object) -> None:
-    """Refuse keys that JSON would convert to text; `json` has refused circular values before."""
+    """Refuse keys that are not text; circular values were refused before."""
     waiting = [value]
     while waiting:
         part = waiting.pop()
@@ -170,10 +195,10 @@ def value_of(result: Value, control: Control | None = None, *, keeps_marks: bool
     if content_type == JSON:
         try:
             body = with_originals(body)
+            if not keeps_marks and may_have_marks(body):
+                return load_plain(value_of(result, control, keeps_marks=True))
             if MARK not in body:
-                return json.loads(
-                    body if keeps_marks else without_marks(body), parse_float=fraction_reader()
-                )
+                return json.loads(body, parse_float=fraction_reader())
             return payloads.python_value(control, body, keeps_marks=keeps_marks)
         except RecursionError as error:
             raise Malformed(

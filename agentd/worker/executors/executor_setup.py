@@ -49,6 +49,7 @@ from flowctl.errors import Misconfigured
 from flowctl.model.calls.values import MAX_RESULT
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Argument, ProcessorSpec, Source, SourceKind, Task
+from flowctl.model.networks.library import is_built_in
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.services.control import Control
 
@@ -79,6 +80,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "packages": identity.packages,
         "tasks": tasks,
         "typed": spec.typed,
+        "built_in": is_built_in(spec.library),
         "calls": spec.calls_per_executor,
         "fork": "" if identity.imports_only else _fork_mode(spec),
         "imports_only": identity.imports_only,

@@ -6,6 +6,12 @@ from msgspec import Struct
 
 from flowctl.model.networks.flow import NetworkSpec
 
+BUILT_IN = frozenset(
+    {"chart", "csv-files", "http-request", "json-lines", "send-email", "webhook"}
+    | {"postgres-query", "sqlite-query"}
+)
+"""The entries that come with flowctl."""
+
 
 class LibraryEntry(Struct, frozen=True, kw_only=True):
     """One version of an entry. Versions do not change."""
@@ -55,6 +61,11 @@ class Outdated(Struct, frozen=True, kw_only=True):
     def remedy(self) -> str:
         """The command that updates the processor."""
         return f"flowctl library update {self.address}"
+
+
+def is_built_in(text: str) -> bool:
+    """Return whether the recipe key `library` names an entry that comes with flowctl."""
+    return text.partition("/")[0] in BUILT_IN
 
 
 def origin(text: str) -> Origin | None:

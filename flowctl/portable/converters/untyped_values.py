@@ -20,12 +20,13 @@ from flowctl.portable.formats import subclasses
 from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.file_copies import FileCopy, is_file_of_call
 from flowctl.portable.formats.numpy_scalars import is_numpy_number
-from flowctl.portable.formats.type_marks import Marked, marked
+from flowctl.portable.formats.type_marks import ANNOTATED, Marked, marked
 from flowctl.portable.formats.unset_marks import has_marks
 
 _UNCHANGED: frozenset[type] = frozenset({str, int, bool, type(None)})
 _SCALARS = _UNCHANGED | {float}
-_ROWS = {"items": [{"type": "tuple"}]}
+_TUPLES = {"items": [{"type": "tuple"}]}
+_ROWS = (_TUPLES, {**_TUPLES, ANNOTATED: True})
 _TEXT_CLASSES = {
     **dict.fromkeys(("datetime", "date", "time", "timedelta"), "datetime"),
     **dict.fromkeys(("Path", "PureWindowsPath", "PurePosixPath"), "pathlib"),
@@ -48,6 +49,8 @@ def _plain(value: Any) -> Any:
         return value
     if cls is dict or isinstance(value, DICTS):
         return _OBJECT.dump(value)
+    if cls is list and are_flat_rows(value, tuple) and _are_finite(value):
+        return Marked(list(map(list, value)), _TUPLES)  # the result of a query, at once
     if isinstance(value, (list, tuple, set, frozenset, collections.deque)):
         return _ARRAY.dump(value)
     return _plain_scalar(value)
@@ -103,15 +106,21 @@ def _restored(written: Any) -> Any:
     if type(value) is dict:
         return _MARKED_OBJECT.load(written)
     if type(value) is list:
-        if value is not written and written.mark == _ROWS and _are_flat_rows(value):
+        if value is not written and written.mark in _ROWS and are_flat_rows(value, list):
             return list(map(tuple, value))  # the result of a query; this is ten times as fast
         return _MARKED_ARRAY.load(written)
     return value if value is written else _restored_scalar(written)
 
 
-def _are_flat_rows(rows: list[Any]) -> bool:
-    are_lists = {list}.issuperset(map(type, rows))
-    return are_lists and _SCALARS.issuperset(map(type, chain.from_iterable(rows)))
+def are_flat_rows(rows: list[Any], cls: type) -> bool:
+    """Return whether a list has only rows of one class, and these have only JSON scalars."""
+    are_rows = bool(rows) and type(rows[0]) is cls and {cls}.issuperset(map(type, rows))
+    return are_rows and _SCALARS.issuperset(map(type, chain.from_iterable(rows)))
+
+
+def _are_finite(rows: list[Any]) -> bool:
+    floats = (cell for cell in chain.from_iterable(rows) if type(cell) is float)
+    return all(map(math.isfinite, floats))
 
 
 def _restored_scalar(written: Marked) -> Any:

@@ -7,6 +7,18 @@ import math
 from collections.abc import Callable
 from typing import Any, NoReturn
 
+from flowctl.portable.formats.written_numbers import (
+    LongNumber,
+    dump_as_written,
+    has_noted_digits,
+    is_rounded,
+)
+
+_ALWAYS_EXACT = 15
+"""Characters of a number that a float never rounds, unless it has an exponent."""
+_LINE: dict[str, Any] = {"ensure_ascii": False, "allow_nan": False}
+_encode = json.JSONEncoder(**_LINE).encode
+
 
 class RepeatedKey(ValueError):
     """An object has a key twice."""
@@ -40,6 +52,17 @@ def finite(text: str) -> float:
     return number
 
 
+def _exact(text: str) -> float:
+    number = finite(text)
+    is_short = len(text) <= _ALWAYS_EXACT and "e" not in text and "E" not in text
+    if is_short or not is_rounded(text):
+        return number
+
+    long = LongNumber(number)
+    long.text = text
+    return long
+
+
 def parser(fraction: Callable[[str], object]) -> Callable[[str], Any]:
     """Return a function like `parse` that reads numbers other than integers with `fraction`."""
     return json.JSONDecoder(
@@ -47,7 +70,10 @@ def parser(fraction: Callable[[str], object]) -> Callable[[str], Any]:
     ).decode
 
 
-parse = parser(finite)
-"""Returns the value of a text; raises ValueError."""
-dump = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
-"""Returns a value as one line; raises ValueError or TypeError."""
+parse = parser(_exact)
+"""Returns the value of a text, which keeps all digits as a result; raises ValueError."""
+
+
+def dump(value: Any) -> str:
+    """Return a value as one line, with its noted digits; raises ValueError or TypeError."""
+    return dump_as_written(value, **_LINE) if has_noted_digits() else _encode(value)

@@ -21,6 +21,7 @@ from collections.abc import Callable
 from typing import Any
 
 from flowctl.portable.formats.lifted_links import lift_links, put_back
+from flowctl.portable.formats.masked_originals import ORIGINAL_MARK
 from flowctl.portable.formats.unset_marks import UNSET_MARK
 from flowctl.portable.formats.written_numbers import fraction_reader
 
@@ -32,7 +33,8 @@ SIGN = ord("$")
 LARGE = 1 << 20
 """Bytes of a value above which it is stored, and its message has only a reference."""
 HAS_MARKS = "has_marks"
-"""A key of the reference to stored JSON with marks."""
+"""A key of the reference to stored JSON with a member that `without_marks` removes."""
+_HAS_MARKS = b'"has_marks"'
 
 Reference = dict[str, Any]
 _ID = r"[0-9a-f]{32}"
@@ -57,9 +59,14 @@ def json_reference(value_id: str, body: bytes, length: int | None = None) -> Ref
     reference: Reference = {KEY: value_id, "type": kind, "size": len(body)}
     if length is not None:
         reference["shape"] = [length]
-    if UNSET_MARK in body:
+    if may_have_marks(body) or ORIGINAL_MARK in body:
         reference[HAS_MARKS] = True
     return _with_inside(reference, body)
+
+
+def may_have_marks(body: bytes) -> bool:
+    """Return false if neither a body nor a stored value that it refers to has a mark."""
+    return SIGN in body and (UNSET_MARK in body or _HAS_MARKS in body)
 
 
 def inline_reference(body: bytes) -> Reference:

@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from flowctl.portable.formats.charsets import MARK
+from flowctl.portable.formats.written_numbers import dump_as_written, has_noted_digits
 
 _SEPARATORS = ",;\t|"
 _DECLARED = re.compile(r'"?sep=(.)"?[,;\t]*[\r\n]*', re.IGNORECASE)
@@ -37,7 +38,8 @@ _CHECKED = 1000
 _FORMULA = ("=", "+", "-", "@", "\t", "\r", "\n")
 _QUOTING = 'put cells that contain the separator in "quotes"'
 _NOT_TEXT = "NUL bytes: the file is damaged or not text; save it again as CSV"
-_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
+_COMPACT: dict[str, Any] = {"ensure_ascii": False, "separators": (",", ":")}
+_json = json.JSONEncoder(**_COMPACT).encode
 
 
 class Malformed(ValueError):
@@ -369,7 +371,7 @@ def cell_text(value: Any, protect: bool = True) -> str:
         return ""
     if isinstance(value, str):
         return f"'{value}" if protect and value.startswith(_FORMULA) else value
-    return _json(value)
+    return dump_as_written(value, **_COMPACT) if has_noted_digits() else _json(value)
 
 
 def _line(cells: Sequence[str], table: Layout, marks: str = "") -> str:

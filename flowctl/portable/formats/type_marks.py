@@ -24,6 +24,7 @@ Marks are stored, so each key must keep its meaning:
     computed         the fields with `init=False` that it would restore
     fields, hidden   the fields of a model that its library does not restore; those that it omits
     defaults, given  the fields that have their unvalidated default; the hidden ones that were set
+    annotated        the marks in a result only repeat its annotation (`untyped_receivers.py`)
     whole, stored    the same as `fields` for a constrained type; a row exists in its database
 """
 
@@ -34,6 +35,7 @@ from typing import Any
 
 UNSET = "$flowctl_unset"
 """Its value is a list of texts: the keys of unset fields, and at most one mark."""
+ANNOTATED = "annotated"
 Mark = dict[str, Any]
 """Marks are shared, and so are never changed."""
 NO_MARK: Mark = {}

@@ -27,6 +27,17 @@ _DECIMAL_SCHEMA = re.compile(r'"decimal"|"type":"number"[^\]]*"type":"string"')
 """pydantic describes a Decimal as a number or a string."""
 
 
+class LongNumber(float):
+    """A number that its float rounds, with its text; for a result, which outlives any context."""
+
+    text = ""
+
+
+def as_noted(number: LongNumber) -> float:
+    """Return the plain float of a number, whose digits are noted within `keeping_digits`."""
+    return (fraction_reader() or float)(number.text)
+
+
 @contextmanager
 def keeping_digits() -> Iterator[None]:
     """Let `fraction_reader` note the digits of numbers until the end of the block."""

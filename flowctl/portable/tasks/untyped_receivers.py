@@ -16,7 +16,8 @@ from flowctl.portable.converters.exact_comparison import is_same
 from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.converters.untyped_values import ANY
 from flowctl.portable.formats.function_signatures import signature_of
-from flowctl.portable.formats.unset_marks import has_marks, unmarked
+from flowctl.portable.formats.type_marks import ANNOTATED, marked
+from flowctl.portable.formats.unset_marks import unmarked
 
 _OPEN = r"\b(_empty|Any|object)\b|\b(dict|list|tuple|set|Mapping|Sequence)\b(?!\[)"
 """Matches the text of an annotation that leaves a type open."""
@@ -46,9 +47,13 @@ def for_untyped_receivers(result: Converter) -> Converter:
         # Classes with fields need their annotation; the next task gets their JSON.
         with suppress(TypeError, ValueError):
             untyped = ANY.dump(value)
-            has_same_json = has_marks(untyped) and unmarked(untyped) == unmarked(written)
-            if has_same_json and is_same(result.load(written), result.load(untyped)):
-                return untyped
+            plain = unmarked(untyped)
+            if plain is untyped or plain != (declared := unmarked(written)):
+                return written
+
+            # The marks of `written` tell the annotation what it does not know itself.
+            if declared is written or is_same(result.load(written), result.load(untyped)):
+                return marked(untyped, {ANNOTATED: True})
         return written
 
     return result._replace(dump=dump)

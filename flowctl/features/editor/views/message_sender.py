@@ -15,7 +15,7 @@ from flowctl.features.editor.views.network_editor import NetworkEditor
 from flowctl.features.editor.views.socket_menu import choose_socket
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.messages import Payload, SendOptions, as_given
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.output.render.basics.tones import Tone
 from flowctl.portable.formats.written_numbers import rewrite
@@ -81,7 +81,7 @@ class MessageSender:
         try:
             data, tags = split_tags(text)
             options = SendOptions().with_tags(tags)
-            payload = with_arguments(spec, socket, calls.json_payload(data))
+            payload = with_arguments(spec, socket, as_given(calls.json_payload(data)))
         except InvalidInput as error:
             self._screen.show_message(error.message, Tone.WARN)
             self._prompt(spec, socket, text)
