@@ -43,7 +43,7 @@ lazy from flowctl.services.values import payloads
 _REMEDY = "send JSON values, bytes, files, numpy arrays, or pandas, polars or Arrow tables"
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 _BINARY = (bytes, bytearray, memoryview)
-_LISTS = (list, tuple)
+_COLLECTIONS = (*DICTS, list, tuple)
 Duration = float | str | timedelta | datetime
 """Text is as in recipes, such as `1h30m`. A `datetime` without a time zone is local time."""
 INSTANT = 1e-6
@@ -94,14 +94,14 @@ def with_marks(value: object) -> Any:
     """Return a value whose tuples and other collections keep their types; raises `InvalidInput`."""
     if not is_changed_by_json(value):
         return value
+
+    _refuse_keys(value)
     try:
-        written = dump_plain(value)
+        return dump_plain(value)
     except RecursionError as error:
         raise json_text.too_deep() from error
     except TypeError as error:
         raise InvalidInput(f"this value cannot be sent: {error}", remedy=_REMEDY) from error
-    _refuse_keys(value)
-    return written
 
 
 def arguments(values: dict[str, Any]) -> Payload:
@@ -156,16 +156,21 @@ def _check(value: object) -> tuple[bytes, bool]:
 
 
 def _refuse_keys(value: object) -> None:
-    """Refuse keys that are not text; circular values were refused before."""
+    """Refuse keys that are not text."""
     waiting = [value]
+    seen = set()  # a value may contain itself
     while waiting:
         part = waiting.pop()
+        if not isinstance(part, _COLLECTIONS) or id(part) in seen:
+            continue
+        seen.add(id(part))
+
         if isinstance(part, DICTS):
             bad_key = next((key for key in part if not isinstance(key, str)), None)
             if bad_key is not None or None in part:
                 raise InvalidInput(f"JSON keys must be text, not {bad_key!r}", remedy=_REMEDY)
             waiting.extend(part.values())
-        elif isinstance(part, _LISTS):
+        else:
             waiting.extend(part)
 
 

@@ -176,7 +176,7 @@ def _context_of(control: Control, call: Call, given: Value) -> RecordedContext:
 def whole(control: Control, payload: Payload) -> Payload:
     """Return an input with the large values that it refers to: a trial has another store."""
     value = self_contained(control, payload)
-    return Payload(value.body, value.content_type, argument=payload.argument)
+    return replace(payload, body=value.body, content_type=value.content_type)
 
 
 def _payload(call: Call, given: Value) -> Payload:

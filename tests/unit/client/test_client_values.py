@@ -61,7 +61,7 @@ def _endless() -> list[object]:
         (_endless(), "Circular reference"),
         ([{"a": ({None: 1},)}], "JSON keys must be text, not None"),
         ({True: 1}, "JSON keys must be text, not True"),
-        ([{b"k": 1}], "keys must be str"),
+        ([{b"k": 1}], "keys must be text"),
     ],
 )
 def test_values_that_cannot_round_trip_are_rejected(value: object, complaint: str) -> None:

@@ -62,4 +62,4 @@ def test_its_items_are_copied_before_their_source_changes_them() -> None:
     (kept,) = snapshots([frozendict(items=items)])
     items.append(2)
 
-    assert kept == {"items": [1]}
+    assert unmarked(kept) == {"items": [1]}

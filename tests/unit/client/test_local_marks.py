@@ -1,4 +1,4 @@
-"""Marks carry types to typed receivers, and no other reader notices them."""
+"""Marks carry types to Python functions, and no other reader notices them."""
 
 import base64
 import json
@@ -118,10 +118,10 @@ def test_a_tuple_may_contain_a_stored_array() -> None:
     assert (type(result), result[0].sum(), result[1]) == (tuple, 10_000, 2)
 
 
-def test_a_reader_without_annotations_gets_plain_json() -> None:
+def test_a_reader_without_annotations_gets_the_marked_types() -> None:
     with LocalFlow() as flow:
         pair.call(NINE, {"at": (52, 13)})
-        assert flow.results("tasks.pair") == [["2030-03-30T09:00:00+01:00", {"at": [52, 13]}]]
+        assert flow.results("tasks.pair") == [(NINE, {"at": (52, 13)})]
 
 
 def test_a_field_path_reads_through_marks() -> None:

@@ -22,6 +22,7 @@ from flowctl.features.graph.views.graph import Graph
 from flowctl.features.graph.views.trial_notes import summary
 from flowctl.features.monitoring.rules.folded_graphs import shown_names
 from flowctl.model.addresses import SocketName, address_of, processor_of, socket_name
+from flowctl.model.calls.messages import as_given
 from flowctl.model.local_run import SocketInputs, Trial
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.output.render.basics.lines import Line, line
@@ -175,7 +176,7 @@ class TrialRunner:
     def _read(self, start: Start, text: str) -> None:
         """Run with a typed input; an invalid one can be corrected."""
         try:
-            payload = calls.json_payload(text)
+            payload = as_given(calls.json_payload(text))
         except InvalidInput as error:
             self._screen.show_message(error.message, Tone.WARN)
             self._prompt_input(start, text)

@@ -167,6 +167,21 @@ def test_a_message_is_sent_from_the_graph(home: Home) -> None:
 
 
 @pytest.mark.slow
+def test_a_typed_null_is_a_value(home: Home) -> None:
+    async def play(shown: Screen) -> None:
+        await open_graph(shown)
+        await shown.press("J")
+        await shown.until_shows("send to parse.do:")
+        await shown.type("null")
+        await shown.press("enter")
+        await shown.until_shows("sent to parse.do: call ")
+
+    home.play(play, size=(120, 30))
+    (message,) = queues.peek(home.control, "shop.parse.do")
+    assert message.passes_none
+
+
+@pytest.mark.slow
 def test_a_message_for_a_join_names_its_arguments(home: Home) -> None:
     home.apply(order())
 
