@@ -233,7 +233,7 @@ def _create(name: QueueName, arguments: dict[str, Any], *, seems_new: bool = Fal
             raise
         fresh = True
     yield declare_queue(name, arguments)
-    if fresh or name != first_queue(name):  # a new account binds only the first queue itself
+    if fresh or name != first_queue(name):  # a scheduler may have died before it bound a successor
         yield from _bind_for_callers(name)
     return fresh
 

@@ -6,7 +6,7 @@ See https://www.rabbitmq.com/docs/management.
 import ssl
 from collections.abc import Iterable
 from http import HTTPStatus
-from itertools import filterfalse
+from itertools import chain, count, filterfalse
 from typing import Any
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
@@ -20,7 +20,7 @@ from flowctl.broker.rabbit.arguments import UNTRUSTED, network_exchange, socket_
 from flowctl.broker.rabbit.management.permissions import RESERVED, permissions_of, queues_of
 from flowctl.broker.rabbit.management.policies import QueuePolicy, policy_of
 from flowctl.errors import BrokerDenied, BrokerUnavailable, Conflict, InvalidInput, NotFound
-from flowctl.model.addresses import queue_prefix
+from flowctl.model.addresses import QueueName, queue_prefix, successor
 from flowctl.model.cluster.access import Account, Role
 from flowctl.model.cluster.servers import BrokerNode
 from flowctl.portable.formats import json_values
@@ -153,11 +153,8 @@ class RabbitAccounts:
         for network in filterfalse(is_pattern, account.networks):
             exchange = network_exchange(queue_prefix(network))
             self._request("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
-        for queue in queues_of(account):  # one that is missing is bound when it is declared
-            exchange = socket_exchange(queue)
-            key = {"routing_key": queue}
-            self._request("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
-            self._request("POST", "bindings", self._vhost, "e", exchange, "q", queue, json=key)
+        for queue in queues_of(account):
+            self._bind_for_callers(queue)
 
         granted = permissions_of(account)
         present = self._request("GET", "users", account.name) or {}
@@ -170,6 +167,17 @@ class RabbitAccounts:
 
         self._put_user(account.name, login, tags)
         self._permit(account.name, **{key: getattr(granted, key) for key in _PATTERNS})
+
+    def _bind_for_callers(self, queue: QueueName) -> None:
+        """Bind a socket's queue and its successors; a missing one is bound when it is declared."""
+        exchange = socket_exchange(queue)
+        self._request("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
+
+        for name in chain([queue], (successor(queue, number) for number in count(2))):
+            if self._request("GET", "queues", self._vhost, name, disable_stats="true") is None:
+                return
+            key = {"routing_key": name}
+            self._request("POST", "bindings", self._vhost, "e", exchange, "q", name, json=key)
 
     def outdated_accounts(self, accounts: Iterable[Account]) -> list[str]:
         """Return the accounts whose permissions here are wrong; those without any are omitted."""
