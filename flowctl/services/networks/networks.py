@@ -12,7 +12,7 @@ from flowctl.recipe.changes.diff import diff, differences
 from flowctl.services.control import Control
 from flowctl.services.object_names import missing_network
 lazy from flowctl.services import change_log
-lazy from flowctl.services.networks import rollout_ends
+lazy from flowctl.services.networks import renamed_queues, rollout_ends
 lazy from flowctl.services.queues import backlog, orphaned_queues, queues, stored_calls
 
 
@@ -78,6 +78,7 @@ def delete(
         check_deletable(control, name, together)
         orphans = [row.name for row in orphaned_queues.rows(control, name, names)]
         names += queues.count_waiting(control, orphans)
+        names += renamed_queues.former_queues(control, name, names)
         # First, because this can be undone: if the command is interrupted here, the network still
         # exists.
         queues.throw_all(control, names)

@@ -201,6 +201,12 @@ def present_names(control: Control, names: Sequence[QueueName]) -> dict[QueueNam
     return {name: present for name in names if (present := history.present(name)) != name}
 
 
+def former_queues(control: Control, network: str, names: Sequence[QueueName]) -> list[QueueName]:
+    """Return the former names of these queues within their network."""
+    former = control.store.renaming.history().former(names)
+    return sorted(old for old in former if network_of(old) == network)
+
+
 def with_present(control: Control, network: str, sockets: Sequence[str]) -> tuple[str, ...]:
     """Return sockets of a network, and also their present names if they were renamed."""
     names = [queue_of(network, SocketName(socket)) for socket in sockets]
