@@ -20,6 +20,7 @@ from agentd.execution.os_user import OsUser
 from agentd.runtime import temporary_cleanup
 from agentd.runtime.temporary_files import usual_folder
 from flowctl.base import decoding
+from flowctl.base.daemons.hardening import keep_capabilities
 from flowctl.base.system.files import write_atomically
 
 log = logging.getLogger(__name__)
@@ -40,7 +41,12 @@ class TemporaryPlace(msgspec.Struct, frozen=True):
 
     def clean_up(self, name: str) -> None:
         """Clean the folder of an ended executor, or all folders with the prefix of a worker."""
-        thread = threading.Thread(target=self._clean_up, args=(name,), name="temporary files")
+
+        def clean_up_in_thread() -> None:
+            keep_capabilities()  # the threads of an agent pass them on, for its workers
+            self._clean_up(name)
+
+        thread = threading.Thread(target=clean_up_in_thread, name="temporary files")
         try:
             thread.start()
         except RuntimeError:  # the host allows no further thread

@@ -22,10 +22,11 @@ _NAMES = "by-name"
 def prepare(control: Control, network: str, agent: str = "", user: str = "") -> str:
     """Return the folder of a network, and create it if needed; empty if there is no such network.
 
-    For an `agent`, a missing folder is restored from the last backup, and so is that of `user`.
+    For an `agent`, lost files are restored from the last backup, also those of `user`.
 
     Raises:
         OSError: it cannot be created.
+        Unavailable: it cannot be restored.
         StateUnavailable: the database does not answer, and this host has no folder for the network
             yet.
     """
@@ -43,6 +44,7 @@ def prepare(control: Control, network: str, agent: str = "", user: str = "") -> 
 
     top.mkdir(mode=0o700, parents=True, exist_ok=True)
     if agent:
+        saved_folders.note_agent(control.settings.paths.data, agent)
         with suppress(SchemaMismatch):  # the check of an upgrade runs before the migration
             saved_folders.restore_missing(control, network, agent)
             if user in control.settings.allowed_users:

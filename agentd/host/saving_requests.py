@@ -3,6 +3,7 @@
 import threading
 from typing import TYPE_CHECKING
 
+from flowctl.base.daemons.hardening import keep_capabilities
 from flowctl.errors import FlowError
 from flowctl.model.cluster.requests import Request
 lazy from flowctl.services import daemon_requests
@@ -39,9 +40,12 @@ class SavingResponse:
             self._answer = None
 
     def _run(self, control: Control) -> None:
+        keep_capabilities()  # the owner of a folder can point it at the files of others
+        problems = ["unexpected error, see the log of agentd"]
         try:
             with _SAVING:
                 problems = save_all(control, self._agent)
         except FlowError as error:
             problems = [error.message]
-        self._answer = SavingAnswer(agent=self._agent, is_done=True, problems=tuple(problems))
+        finally:
+            self._answer = SavingAnswer(agent=self._agent, is_done=True, problems=tuple(problems))

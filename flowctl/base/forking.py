@@ -19,6 +19,7 @@ import os
 import sys
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cache
 from itertools import count
 from types import TracebackType
@@ -124,7 +125,11 @@ def prepare_for_forks_in_c() -> None:
     to its new threads, and crashes at a later release of a lock. `os.fork` empties the list with
     the same function.
     """
-    if sys.platform == "linux":
+    if sys.platform != "linux":
+        return
+
+    # A Python may be built without ctypes, or hide the function; that must not fail every send.
+    with suppress(ImportError, AttributeError):
         library = ctypes.CDLL(None)
         # glibc exports the function only under the second name, with a fourth argument.
         register = getattr(library, "pthread_atfork", None) or library["__register_atfork"]

@@ -169,7 +169,7 @@ def test_developers_read_no_saved_folder_and_each_host_writes_only_its_own(team:
         assert team.refusals("hosts_developer", ["SELECT content FROM saved_folder"])
         assert team.refusals("hosts_h2", ["DELETE FROM saved_folder"])
 
-        h2.saved_folders.take_over(of_h2, except_from=[])
+        h2.saved_folders.take_over(of_h2, of_h1)
 
         assert h2.saved_folders.piece(of_h2, "stamp", 0) == b"ledger"
         assert team.refusals("hosts_h2", ["UPDATE saved_folder SET agent = 'h1'"])

@@ -1,10 +1,12 @@
 """A backup has the files that tasks keep, and a host that lacks them gets them back."""
 
+import gzip
 import io
 import os
 import shutil
 import sqlite3
 import threading
+import zlib
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
@@ -16,6 +18,7 @@ from agentd.host import lasting_folders
 from flowctl.base.config.settings import load
 from flowctl.base.system.folder_archive import CACHE_TAG
 from flowctl.broker.connect import open_broker
+from flowctl.errors import Unavailable
 from flowctl.features.backup.services import backups, task_files
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.networks.flow import NetworkSpec
@@ -101,10 +104,87 @@ def test_only_one_host_takes_over_and_only_from_a_host_that_is_gone(host) -> Non
     one.save()
 
     assert contents(two.start()) == {}
+    (two.start() / "own").touch()
     one.mark(AgentStatus.LOST)
-    assert contents(two.start()) == {}
+    assert list(contents(two.start())) == ["own"]
     assert list(contents(three.start())) == ["ledger"]
     assert contents(four.start()) == {}
+
+
+def test_a_host_with_an_empty_folder_takes_over_once(host) -> None:
+    one, two = map(host, ("one", "two"))
+    (one.start() / "ledger").touch()
+    one.save()
+    mounted = two.start().stat().st_ino
+    stores.beat(one.control.store, "one", resources=Resources(networks_with_files=("shop",)))
+    one.mark(AgentStatus.LOST)
+
+    assert (list(contents(two.start())), two.start().stat().st_ino) == (["ledger"], mounted)
+    (two.start() / "ledger").unlink()
+    assert contents(two.start()) == {}
+
+    two.mark(AgentStatus.STOPPED)
+    assert task_files.renew_copies(two.control, bool) == []
+
+
+def test_the_command_copies_only_for_the_agent_of_its_data_folder(host, store: Store) -> None:
+    one, two = map(host, ("one", "two"))
+    for each in (one, two):
+        (each.start() / each.name).touch()
+        stores.beat(store, each.name, hostname=gethostname(), status=AgentStatus.STOPPED)
+    two.save()
+
+    assert task_files.renew_copies(one.control, bool) == []
+
+    for each in (one, two):
+        each.lose_disk()
+        assert list(contents(each.start())) == [each.name]
+
+
+def test_a_copy_that_is_cut_off_restores_nothing_and_stays(host, store: Store) -> None:
+    one, two = map(host, ("one", "two"))
+    for number in range(3):
+        (one.start() / str(number)).touch()
+    one.save()
+    one.mark(AgentStatus.LOST)
+
+    key = FolderKey("shop", "one")
+    whole = store.saved_folders.piece(key, store.saved_folders.stamp(key), 0)
+    packer = zlib.compressobj(wbits=31)
+    cut = packer.compress(gzip.decompress(whole)[:1536]) + packer.flush(zlib.Z_SYNC_FLUSH)
+    store.saved_folders.add(key, "cut", 0, cut, is_last=True)
+
+    with pytest.raises(Unavailable, match="cannot unpack"):
+        two.start()
+    assert (two.save(), store.saved_folders.copied()) == ([], [key])
+
+    store.saved_folders.add(key, "whole", 0, whole, is_last=True)
+    assert sorted(contents(two.start())) == ["0", "1", "2"]
+
+
+def test_a_damaged_database_is_copied_as_it_is(host) -> None:
+    one = host("one")
+    (one.start() / "damaged.db").write_bytes(b"SQLite format 3\0" + bytes(5000))
+    before = contents(one.start())
+
+    assert one.save() == []
+    one.lose_disk()
+    assert contents(one.start()) == before
+
+
+def test_unused_pieces_are_deleted_and_complete_no_copy(host, store: Store) -> None:
+    one, key = host("one"), FolderKey("shop", "one")
+    (one.start() / "ledger").touch()
+    one.save()
+    store.saved_folders.add(key, "later", 0, b"part", is_last=False)
+
+    one.save()
+
+    assert store.saved_folders.piece(key, "later", 0) == b""
+    with pytest.raises(Unavailable, match="has changed the copy"):
+        store.saved_folders.add(key, "later", 1, b"end", is_last=True)
+    one.lose_disk()
+    assert list(contents(one.start())) == ["ledger"]
 
 
 def test_the_copy_follows_the_folder_and_never_replaces_it(host, store: Store) -> None:
@@ -179,7 +259,7 @@ def test_the_largest_files_are_named_and_left_out_unless_they_are_a_cache(
     assert one.save() == []
 
     one.lose_disk()
-    assert sorted(contents(one.start())) == ["ledger", "models"]
+    assert sorted(contents(one.start())) == ["ledger", "models", f"models/{CACHE_TAG}"]
 
 
 def test_a_silent_host_is_named_unless_it_is_gone_and_has_a_copy(

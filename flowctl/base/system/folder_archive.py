@@ -1,7 +1,7 @@
 """Packs and unpacks a folder that is in use, as a program on Linux.
 
     folder_archive.py pack FOLDER STAMP LIMIT   writes a line with the folder's stamp, then tar.gz
-    folder_archive.py unpack FOLDER             reads tar.gz, and creates the folder in one step
+    folder_archive.py unpack FOLDER             reads tar.gz, and fills the folder if it is whole
 
 No archive follows if the stamp is the given one, or is empty, as for an empty folder. Each line of
 stderr names something that the archive lacks.
@@ -9,6 +9,8 @@ stderr names something that the archive lacks.
 It is a program so that it can run as the owner of the folder. It imports nothing from flowctl.
 """
 
+import fcntl
+import gzip
 import hashlib
 import os
 import shutil
@@ -16,10 +18,11 @@ import sqlite3
 import stat
 import sys
 import tarfile
+import zlib
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
 from pathlib import Path
-from tempfile import NamedTemporaryFile, SpooledTemporaryFile, TemporaryDirectory
+from tempfile import NamedTemporaryFile, SpooledTemporaryFile
 from time import monotonic
 from typing import IO
 
@@ -48,24 +51,50 @@ def pack(folder: Path, known_stamp: str, limit: int) -> None:
 
 
 def unpack(folder: Path) -> None:
-    """Create a folder from an archive, unless another process does so first."""
+    """Fill a missing or empty folder from an archive, and write a line if that was done."""
+    folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    draft = folder.with_name(f".unpacking-{folder.name}")
 
+    # The builds of several processors may ask at once. The lock ends with this process.
+    fcntl.flock(os.open(folder.parent, os.O_RDONLY), fcntl.LOCK_EX)
+    if has_content(folder):
+        return
+
+    shutil.rmtree(draft, ignore_errors=True)  # of a process that was killed
+    try:
+        _extract(draft)
+        if not os.path.lexists(folder):
+            draft.rename(folder)
+        elif has_content(folder):
+            return
+        else:  # containers may have mounted the folder, so it is not replaced
+            for entry in list(draft.iterdir()):
+                shutil.move(entry, folder)
+    finally:
+        shutil.rmtree(draft, ignore_errors=True)
+    sys.stdout.write("unpacked\n")
+
+
+def has_content(folder: Path) -> bool:
+    """Return whether a path is neither missing nor an empty folder."""
+    try:
+        with os.scandir(folder) as entries:
+            return any(entries)
+    except OSError:
+        return os.path.lexists(folder)
+
+
+def _extract(draft: Path) -> None:
     def check(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo:
         return tarfile.tar_filter(member, target).replace(mode=member.mode & 0o777, deep=False)
 
-    folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with TemporaryDirectory(dir=folder.parent, prefix=".unpacking-") as parent:
-        draft = Path(parent, folder.name)
-        with tarfile.open(fileobj=sys.stdin.buffer, mode="r|gz") as archive:
+    draft.mkdir()
+    # `tarfile` alone accepts an archive that is cut off between two files.
+    with gzip.open(sys.stdin.buffer) as plain:
+        with tarfile.open(fileobj=plain, mode="r|") as archive:
             archive.extractall(draft, numeric_owner=True, filter=check)
-
-        draft.mkdir(exist_ok=True)
-        os.sync()  # after a power cut, empty files would count as newer than the archive
-        try:
-            draft.rename(folder)
-        except OSError:
-            if not folder.is_dir():
-                raise
+        plain.read()
+    os.sync()  # after a power cut, empty files would count as newer than the archive
 
 
 def _list(folder: Path) -> Iterator[tuple[Path, os.stat_result]]:
@@ -73,7 +102,7 @@ def _list(folder: Path) -> Iterator[tuple[Path, os.stat_result]]:
     for parent, folders, files in folder.walk(on_error=_report_unreadable):
         if CACHE_TAG in files:
             folders.clear()
-            continue
+            files[:] = [CACHE_TAG]
 
         for path in sorted(parent / name for name in (*folders, *files)):
             with suppress(FileNotFoundError):
@@ -158,20 +187,31 @@ def _copy_of_file(path: Path) -> Iterator[IO[bytes]]:
 
 @contextmanager
 def _copy_of_database(path: Path) -> Iterator[IO[bytes]]:
-    """Copy a SQLite database as it is after one transaction."""
+    """Copy a SQLite database as it is after one transaction; a damaged one as a plain file."""
     deadline = monotonic() + _LOCK_SECONDS
 
     def check_time(_status: int, remaining: int, total: int) -> None:
         if (remaining or not total) and monotonic() > deadline:
             raise TimeoutError(f"{path} has been locked for {_LOCK_SECONDS:g} s")
 
-    with NamedTemporaryFile() as copy:
-        with (
-            closing(sqlite3.connect(f"{path.as_uri()}?mode=rw", uri=True)) as source,
-            closing(sqlite3.connect(copy.name)) as target,
-        ):
-            source.backup(target, progress=check_time)
-            _check_opened(path, [int(name) for name in os.listdir("/proc/self/fd")])  # noqa: PTH208
+    def has_copied(name: str) -> bool:
+        try:
+            with (
+                closing(sqlite3.connect(f"{path.as_uri()}?mode=rw", uri=True)) as source,
+                closing(sqlite3.connect(name)) as target,
+            ):
+                source.backup(target, progress=check_time)
+                _check_opened(path, list(map(int, os.listdir("/proc/self/fd"))))  # noqa: PTH208
+        except sqlite3.DatabaseError as error:
+            if error.sqlite_errorcode not in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
+                raise OSError(f"{path}: {error}") from error
+            return False
+        return True
+
+    with (
+        NamedTemporaryFile() as draft,
+        nullcontext(draft) if has_copied(draft.name) else _copy_of_file(path) as copy,
+    ):
         yield copy
 
 
@@ -214,5 +254,5 @@ if __name__ == "__main__":
                 unpack(Path(name))
             case _:
                 sys.exit(__doc__)
-    except (OSError, sqlite3.Error, tarfile.TarError) as failure:
+    except (OSError, EOFError, tarfile.TarError, zlib.error) as failure:
         sys.exit(str(failure))

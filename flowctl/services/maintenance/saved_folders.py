@@ -10,8 +10,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
-from tempfile import TemporaryFile
+from tempfile import TemporaryFile, gettempdir
 from typing import IO, cast
+from urllib.parse import quote
 
 from msgspec import Struct
 
@@ -26,6 +27,7 @@ from flowctl.state.backup.saved_folders import FolderKey
 LIMIT = 1 << 30
 """The most bytes of one folder; more would endanger the disk of the database."""
 _PIECE = 1 << 20
+_AGENTS = ".agents"
 _ATTEMPTS = 3
 """A copy fails if a task moves a file at the moment at which it is opened."""
 
@@ -56,31 +58,73 @@ def save_all(control: Control, agent: str) -> list[str]:
 
 
 def restore_missing(control: Control, network: str, agent: str, user: str = "") -> None:
-    """Create a missing folder from the copy of this agent, or from that of one that is gone.
+    """Fill a missing folder from the copy of this agent, or from that of one that is gone.
+
+    The latter also fills an empty folder, which any processor of the network may have created.
 
     Raises:
-        Unavailable: the folder cannot be written.
+        Unavailable: the folder cannot be written, or the copy is damaged.
     """
     copies = control.store.saved_folders
     owner = find_account(user) if user else None
     folder = _folder(control, control.store.flows.network(network).id, owner)
-    if os.path.lexists(folder):
+    if (user and not owner) or folder_archive.has_content(folder):
         return
 
     key = FolderKey(network, agent, user)
-    if any(other.network == network for other in copies.copied()):
-        running = [other.name for other in control.store.fleet.agents() if other.status in ALIVE]
-        copies.take_over(key, except_from=running)
+    if copies.stamp(key):
+        if not os.path.lexists(folder):  # else tasks have emptied it
+            _restore(control, key, folder, owner)
+    elif (former := _left_copy(control, key)) and _restore(control, former, folder, owner):
+        copies.take_over(key, former)  # last, so that a failure leaves it to other hosts
 
-    if stamp := copies.stamp(key):
-        with (
-            _archiver(owner, ["unpack", str(folder)], []) as (stream, _),
-            suppress(BrokenPipeError),
-        ):
+
+def note_agent(data: Path, agent: str) -> None:
+    """Record that an agent uses the folders in a data folder."""
+    mark = _mark(data, agent)
+    if not mark.exists():
+        mark.parent.mkdir(exist_ok=True)
+        mark.touch()
+
+
+def is_data_of(control: Control, agent: str) -> bool:
+    """Return whether this process has the data folder of an agent that runs on this host."""
+    data = control.settings.paths.data
+    mark = _mark(data, agent)
+    if mark.parent.exists():
+        return mark.exists()
+
+    # An earlier release leaves no mark, and no copy that the files of another agent could replace.
+    return (data / IN_DATA).is_dir() and not control.store.saved_folders.ever_copied(agent)
+
+
+def _mark(data: Path, agent: str) -> Path:
+    return data / IN_DATA / _AGENTS / quote(agent, safe="")
+
+
+def _left_copy(control: Control, key: FolderKey) -> FolderKey | None:
+    """Return the copy of the same folder on a host that is gone."""
+    copied = control.store.saved_folders.copied()
+    others = [other for other in copied if other._replace(agent=key.agent) == key]
+    if not others:
+        return None
+
+    running = {agent.name for agent in control.store.fleet.agents() if agent.status in ALIVE}
+    return next((other for other in others if other.agent not in running), None)
+
+
+def _restore(control: Control, key: FolderKey, folder: Path, owner: Account | None) -> bool:
+    """Unpack a copy; return False if the folder has got other content meanwhile."""
+    copies = control.store.saved_folders
+    stamp = copies.stamp(key)
+
+    with _archiver(owner, ["unpack", str(folder)], []) as (archive, answer):
+        with suppress(BrokenPipeError), archive:
             for position in count():
                 if not (piece := copies.piece(key, stamp, position)):
                     break
-                stream.write(piece)
+                archive.write(piece)
+        return bool(answer.read())
 
 
 def _folder(control: Control, network_id: str, owner: Account | None) -> Path:
@@ -94,7 +138,10 @@ def _try_to_save(
     failures = []
     for _ in range(_ATTEMPTS):
         try:
-            return _save(control, key, folder, owner)
+            try:
+                return _save(control, key, folder, owner)
+            finally:
+                control.store.saved_folders.prune(key)
         except FlowError as error:
             failures.append(error.message)
     return failures[-1:]
@@ -137,7 +184,7 @@ def _archiver(
                 stdout=subprocess.PIPE,
                 stderr=errors,
                 cwd="/",
-                env={},
+                env={"TMPDIR": gettempdir()},
                 user=owner.uid if owner else None,
                 group=owner.gid if owner else None,
                 extra_groups=os.getgrouplist(owner.name, owner.gid) if owner else None,

@@ -1,14 +1,15 @@
 """Copies of the folders in which tasks keep their files, as pieces of an archive.
 
-A copy is complete when it has its last piece. That piece replaces the earlier copy, so a dump has
-a whole one at any moment.
+A copy is complete while it has its last piece. That piece replaces the last one of the earlier
+copy, so a dump has a whole one at any moment. A row without a stamp records that the agent has made
+a copy, and stays when another agent takes the copy over.
 """
 
-from collections.abc import Collection
 from typing import Any, NamedTuple
 
-from flowctl.state.db.database import Repository, idempotent_writing, reading, writing
-from flowctl.state.db.rows import delete, insert, select, update
+from flowctl.errors import Unavailable
+from flowctl.state.db.database import Repository, idempotent_writing, reading
+from flowctl.state.db.rows import count, delete, insert, select, update
 from flowctl.state.db.value_tables import SavedFolderRow as Row
 
 
@@ -37,6 +38,12 @@ class SavedFolders(Repository):
         return [FolderKey(*row) for row in select(self.database, fields, Row.is_last, order=fields)]
 
     @reading
+    def ever_copied(self, agent: str) -> set[str]:
+        """Return the networks of which an agent has made a copy, whoever has it by now."""
+        rows = select(self.database, [Row.network], Row.agent == agent, Row.stamp == "")
+        return {network for (network,) in rows}
+
+    @reading
     def piece(self, key: FolderKey, stamp: str, position: int) -> bytes:
         """Return a piece of a copy; empty after the last one."""
         where = [*_of(key), Row.stamp == stamp, Row.position == position]
@@ -47,27 +54,47 @@ class SavedFolders(Repository):
     def add(
         self, key: FolderKey, stamp: str, position: int, content: bytes, *, is_last: bool
     ) -> None:
-        """Add the next piece of a copy, in place of what an interrupted attempt has left."""
-        delete(self.database, Row, *_of(key), Row.stamp == stamp, Row.position >= position)
-        piece = {"stamp": stamp, "position": position, "is_last": is_last, "content": content}
-        insert(self.database, Row, [key._asdict() | piece])
+        """Add the next piece of a copy, in place of what an interrupted attempt has left.
+
+        Raises:
+            Unavailable: another process has deleted earlier pieces.
+        """
+        of_copy = [*_of(key), Row.stamp == stamp]
+        delete(self.database, Row, *of_copy, Row.position >= position)
+        pieces = [{"stamp": stamp, "position": position, "is_last": is_last, "content": content}]
 
         if is_last:
-            delete(self.database, Row, *_of(key), Row.stamp != stamp)
+            if count(self.database, Row, *of_copy) != position:
+                raise Unavailable(f"another process has changed the copy of {key.network}")
+            delete(self.database, Row, *_of(key), Row.is_last)
+            delete(self.database, Row, *_of(key), Row.stamp == "")
+            pieces.append({"stamp": "", "position": 0, "is_last": False, "content": b""})
+        insert(self.database, Row, [key._asdict() | piece for piece in pieces])
 
     @idempotent_writing
     def remove(self, key: FolderKey) -> None:
-        """Delete the copy of a folder that has become empty."""
-        delete(self.database, Row, *_of(key))
+        """Give up the copy of a folder that has become empty; `prune` deletes its pieces."""
+        delete(self.database, Row, *_of(key), Row.is_last)
 
-    @writing
-    def take_over(self, key: FolderKey, *, except_from: Collection[str]) -> None:
+    def prune(self, key: FolderKey) -> None:
+        """Delete the pieces of replaced and unfinished copies, in short transactions."""
+        while self._delete_unused_piece(key):
+            pass
+
+    @idempotent_writing
+    def _delete_unused_piece(self, key: FolderKey) -> bool:
+        is_unused = [*_of(key), Row.stamp != "", Row.stamp != self.stamp(key)]
+        pieces = select(self.database, [Row.stamp, Row.position], *is_unused, limit=1)
+        for stamp, position in pieces:
+            delete(self.database, Row, *_of(key), Row.stamp == stamp, Row.position == position)
+        return bool(pieces)
+
+    @idempotent_writing
+    def take_over(self, key: FolderKey, former: FolderKey) -> None:
         """Give a folder without a copy that of another agent; only one agent gets each copy."""
-        for other in self.copied():
-            is_offered = other._replace(agent=key.agent) == key and other.agent not in except_from
-            if is_offered and not self.stamp(key):
-                self.remove(key)
-                update(self.database, Row, _of(other), agent=key.agent)
+        if (stamp := self.stamp(former)) and not self.stamp(key):
+            delete(self.database, Row, *_of(key), Row.stamp == stamp)
+            update(self.database, Row, [*_of(former), Row.stamp == stamp], agent=key.agent)
 
 
 def _of(key: FolderKey) -> list[Any]:

@@ -8,8 +8,7 @@ from flowctl.base.text.formatting import first_of, size
 from flowctl.errors import Unavailable
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.requests import RequestKind
-from flowctl.model.states import AgentStatus
-from flowctl.portable.tasks.lasting_folder import IN_DATA
+from flowctl.model.states import ALIVE
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest
 from flowctl.services.maintenance import saved_folders
@@ -19,25 +18,21 @@ BEGIN = 5.0
 """Seconds to wait for an agent that has reported no files; a task may just have written some."""
 BEGIN_WITH_FILES = 60.0
 FINISH = 1200.0
-_ANSWERING = (AgentStatus.RUNNING, AgentStatus.DRAINING)
 
 
 def renew_copies(control: Control, report: Callable[[str], object]) -> list[str]:
     """Renew the copies on all hosts that can be reached, and return what the copies lack."""
-    agents = control.store.fleet.agents()
-    running = [agent for agent in agents if agent.status in _ANSWERING]
-    here = {node.name for node in control.store.fleet.nodes() if node.hostname == gethostname()}
-
     problems: dict[str, list[str]] = {}
-    if running:
+    if running := _running(control):
         report("copying the files of tasks")
         problems = _request_copies(control, running)
 
     # Without a running agent, as after `flowctl down`, the files of this host are still at hand.
-    for agent in agents:
+    here = {node.name for node in control.store.fleet.nodes() if node.hostname == gethostname()}
+    for agent in control.store.fleet.agents():
         if agent.name in problems:
             continue
-        if agent.node in here and (control.settings.paths.data / IN_DATA).is_dir():
+        if agent.node in here and saved_folders.is_data_of(control, agent.name):
             problems[agent.name] = saved_folders.save_all(control, agent.name)
         else:
             problems[agent.name] = _without_copy(control, agent)
@@ -50,9 +45,13 @@ def refuse_incomplete(problems: list[str]) -> None:
     if problems:
         raise Unavailable(
             f"the backup has everything but some files in FLOWCTL_FILES: {first_of(problems)}",
-            remedy=f"start or remove that host; or put a file {CACHE_TAG} into each folder that"
-            f" needs no backup, and keep the rest below {size(saved_folders.LIMIT)}",
+            remedy=f"start, upgrade or remove that host; or put a file {CACHE_TAG} into each folder"
+            f" that needs no backup, and keep the rest below {size(saved_folders.LIMIT)}",
         )
+
+
+def _running(control: Control) -> list[Agent]:
+    return [agent for agent in control.store.fleet.agents() if agent.status in ALIVE]
 
 
 def _request_copies(control: Control, agents: list[Agent]) -> dict[str, list[str]]:
@@ -62,7 +61,8 @@ def _request_copies(control: Control, agents: list[Agent]) -> dict[str, list[str
     def wait(names: set[str], timeout: float, *, until_done: bool = False) -> None:
         def is_complete(new: list[SavingAnswer]) -> bool:
             counted = [answer for answer in (*answers, *new) if answer.is_done or not until_done]
-            return names <= {answer.agent for answer in counted}
+            awaited = names - {answer.agent for answer in counted}
+            return not awaited or awaited.isdisjoint(agent.name for agent in _running(control))
 
         answers.extend(request.wait(is_complete, timeout))
 
@@ -75,7 +75,7 @@ def _request_copies(control: Control, agents: list[Agent]) -> dict[str, list[str
         wait(with_files, BEGIN_WITH_FILES)
         wait({answer.agent for answer in answers}, FINISH, until_done=True)
 
-    unfinished = [f"the copy took more than {FINISH:g} s"]
+    unfinished = [f"its agent has ended during the copy, or needs more than {FINISH:g} s"]
     return {
         answer.agent: list(answer.problems) if answer.is_done else unfinished for answer in answers
     }
@@ -84,9 +84,8 @@ def _request_copies(control: Control, agents: list[Agent]) -> dict[str, list[str
 def _without_copy(control: Control, agent: Agent) -> list[str]:
     """Return the problems of a silent agent; an earlier copy is the best that a stopped one has."""
     networks = {network.name for network in control.store.flows.networks()}
-    if agent.status not in _ANSWERING:
-        copies = control.store.saved_folders.copied()
-        networks -= {key.network for key in copies if key.agent == agent.name}
+    if agent.status not in ALIVE:
+        networks -= control.store.saved_folders.ever_copied(agent.name)
 
     missing = sorted(networks.intersection(agent.resources.networks_with_files))
     return [f"its agent does not answer for {first_of(missing)}"] if missing else []

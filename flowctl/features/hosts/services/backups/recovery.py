@@ -174,7 +174,7 @@ class Recovery:
                 yield host.name, f"leave the database on {first_of(surveyed.config.databases)}"
         yield from self._installation.plan("", "")
         for host in self._hosts.with_fate(HostFate.FORGOTTEN):
-            yield host.name, "forget this host, with its logs and the files of its tasks"
+            yield host.name, "forget this host, with its logs"
 
         yield from self._backups.plan(self._former_backups, list(self._installation.surveyed))
 
