@@ -602,7 +602,7 @@ def test_the_last_value_runs_and_a_later_one_begins_a_new_wait(store: Store) -> 
     assert line.send("a1", is_repeat=True) == {"a1"}
     assert [call.reason for call in store.traffic.held.calls(HeldQuery())] == ["debounce"]
     line.end("a3")
-    assert line.take() == "a5"
+    assert line.take(after=1) == "a5"
 
 
 def test_the_value_sent_last_runs_in_whatever_order_its_queues_are_read(store: Store) -> None:
