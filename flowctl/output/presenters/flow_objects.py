@@ -173,8 +173,9 @@ def _describe_join(control: Control, name: str) -> Sheet:
 
 
 def _list_tasks(control: Control, selection: Selection) -> Table:
-    table = flow_views.tasks(sockets.tasks(control, selection.network), control.clock.now())
-    if table.rows or not sockets.list_sockets(control, selection.network):
+    listed = sockets.list_sockets(control, selection.network)
+    table = flow_views.tasks(listed, control.clock.now())
+    if table.rows or not listed:
         return table
     return replace(table, footer="no worker has loaded the code of a task; see flowctl status")
 

@@ -239,11 +239,6 @@ def of_applications(control: Control, framework: str) -> dict[str, dict[str, Soc
     }
 
 
-def tasks(control: Control, network: str = "") -> list[Task]:
-    """Return the tasks of the sockets, except those that no worker has loaded yet."""
-    return [socket.task for socket in list_sockets(control, network) if socket.task]
-
-
 def task(control: Control, address: str) -> tuple[Task, list[Socket]]:
     """Return the task `processor.function` (or `function`) and the sockets that use it.
 
@@ -271,7 +266,7 @@ def task(control: Control, address: str) -> tuple[Task, list[Socket]]:
     if not users and (named := as_task(control, address)):
         users = [named]
     if not users:
-        known = [loaded.name for loaded in tasks(control)]
+        known = [socket.task.name for socket in list_sockets(control, "") if socket.task]
         raise NotFound("task", name, near=nearest(name, known), remedy="flowctl ls tasks")
 
     if users[0].task is None and not users[0].spec.task:  # such as an approval

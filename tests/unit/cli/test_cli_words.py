@@ -10,6 +10,7 @@ import pytest
 
 from flowctl.cli.commands.events import event_lines
 from flowctl.model.cluster.journal import Author
+from flowctl.model.networks.flow import Task
 from flowctl.services.cluster import locks
 from flowctl.services.records import stream
 from tests.support.command import Command
@@ -42,6 +43,18 @@ def answer(flowctl: Command, line: str) -> str:
     text = done.out + done.err
     assert not _OF_RECIPES.search(text), text
     return text
+
+
+def test_tasks_of_one_name_in_two_apps_are_both_listed(tmp_path: Path) -> None:
+    with home(tmp_path) as made:
+        for name in ("billing", "orders"):
+            made.apply(app(name, "price"))
+            task = Task(name="price", processor="tasks", module="m")
+            made.control.store.flows.save_tasks(name, "tasks", [task])
+
+    lines = answer(Command(tmp_path), "ls tasks").splitlines()
+
+    assert [line.split()[:2] for line in lines[1:]] == [["price", "billing"], ["price", "orders"]]
 
 
 def test_tasks_that_no_worker_has_loaded_are_not_called_missing(flowctl: Command) -> None:

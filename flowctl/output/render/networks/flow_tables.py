@@ -7,6 +7,7 @@ A `Table` lists objects, with a `Field` for each column; `wide` fields appear on
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
@@ -217,6 +218,14 @@ TASKS = (
     Field("overridden", lambda task: bool(task.code)),
 )
 
+_TASKS_OF_SOCKETS = (
+    Field("name", attrgetter("task.name")),
+    *attributes("network processor"),
+    Field("module", attrgetter("task.module")),
+    Field("arguments", lambda socket: [argument.name for argument in socket.task.arguments]),
+    Field("overridden", lambda socket: bool(socket.task.code)),
+)
+
 ARGUMENTS = (
     Field("name"),
     Field("position", right=True),
@@ -225,10 +234,14 @@ ARGUMENTS = (
 )
 
 
-def tasks(values: Iterable[Task], now: datetime) -> Table:
-    """Return the table of tasks; a task that serves several sockets is listed once."""
-    distinct = {(task.processor, task.name): task for task in values}
-    return build("tasks", TASKS, distinct.values(), now)
+def tasks(values: Iterable[Socket], now: datetime) -> Table:
+    """Return the table of loaded tasks; a task that serves several sockets is listed once."""
+    distinct = {
+        (socket.network, socket.processor, socket.task.name): socket
+        for socket in values
+        if socket.task
+    }
+    return build("tasks", _TASKS_OF_SOCKETS, distinct.values(), now)
 
 
 PLUGS = (
