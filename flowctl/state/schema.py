@@ -18,7 +18,7 @@ from typing import Any
 
 import msgspec
 
-from flowctl.errors import SchemaMismatch
+from flowctl.errors import Refused, SchemaMismatch, StateUnavailable
 from flowctl.state.db.database import (
     SCHEMA_VERSION,
     Repository,
@@ -108,12 +108,26 @@ class Schema(Repository):
 
         Raises:
             SchemaMismatch: the database is newer than this program.
-            Refused: daemons or workers run that could not use the migrated database.
+            Refused: daemons or workers run that could not use the migrated database, or a backup
+                has locked its tables.
         """
         self.database.driver.create()
         for name, definition in self._pending_indexes():
             self._prepare_index(name, definition)
-        return self._migrate_in_use()
+
+        try:
+            return self._migrate_in_use()
+        except StateUnavailable as error:
+            if self.database.lost_at is None and self._is_backup_running():
+                raise Refused(
+                    "the database was not migrated, because a backup is reading it",
+                    remedy="repeat the command when the backup has ended",
+                ) from error
+            raise
+
+    @snapshot
+    def _is_backup_running(self) -> bool:
+        return bool(self._version()) and sent_messages.is_backup_running(self.database)
 
     @snapshot
     def _pending_indexes(self) -> list[tuple[str, str]]:

@@ -5,6 +5,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import psycopg2
 import pytest
 
 from flowctl import __version__
@@ -272,3 +273,17 @@ def test_a_feature_is_refused_only_while_an_older_process_runs(old: OldDatabase)
 
     old.sql("DELETE FROM worker_report")
     old.store.fleet.refuse_older_daemons("a new rule")
+
+
+@pytest.mark.slow
+def test_a_migration_names_the_backup_that_locks_its_tables(postgres_empty_url: str) -> None:
+    with closing(open_store(postgres_empty_url)) as store:
+        old = OldDatabase(store)
+        old.create(PREVIOUS.schema)
+        old.insert("lease", name="backup", expires_at=old.at(120))
+
+        with closing(psycopg2.connect(postgres_empty_url)) as backup:
+            backup.cursor().execute("LOCK TABLE schema_version IN EXCLUSIVE MODE")
+            assert "a backup is reading it" in old.refusal().message
+
+        old.check_migrates()

@@ -164,6 +164,12 @@ class SentMessages(Repository):
             self.database.execute(statement)
 
 
+def is_backup_running(database: Database) -> bool:
+    """Return whether a backup has the lease; it works on every schema."""
+    query = f"SELECT {_IS_LEASED.format(now=database.driver.parameter)}"
+    return bool(database.execute(query, (micros(server_time(database)),)).fetchone()[0])
+
+
 def tables(database: Database) -> list[str]:
     """Return the tables that backups have left in the database."""
     return [
