@@ -22,6 +22,7 @@ from agentd.worker.intake.consumer import (
 )
 from agentd.worker.intake.partition_demand import Demand, PartitionIntake
 from agentd.worker.intake.prefetch import Holding, Load, decide, is_outdated
+from agentd.worker.intake.rated_gathers import RatedGathers
 from agentd.worker.intake.task_turns import LaneTurns
 from agentd.worker.intake.triage import Triage, lane_of
 from flowctl.model.addresses import QueueName
@@ -58,6 +59,7 @@ class PrefetchControl:
         self._consumer = consumer
         self._partitions = partitions
         self._lane_turns = LaneTurns()
+        self._rated_gathers = RatedGathers()
         self._counted = 0
         self._has_claims = False
         self._has_stuck_gathers = False
@@ -115,9 +117,14 @@ class PrefetchControl:
         most = min(most, by_rate) if self.is_open else 0
 
         self._update_lane_turns(running, in_flight)
-        pause_end = admission.slow_rates.pause_end(now)
-        self.due = min(holding.review_at, self._lane_turns.expires_at, pause_end)
-        by_lane = self._prefetch_by_lane(running, most)
+        by_lane = self._prefetch_of_gathers(running, by_rate, now)
+        by_lane |= self._prefetch_by_lane(running, most)
+        self.due = min(
+            holding.review_at,
+            self._lane_turns.expires_at,
+            admission.slow_rates.pause_end(now),
+            self._rated_gathers.due,
+        )
         of_intake = self._partitions.prefetch_by_lane(accepts=accepts)
         in_bulk = {GATHERS, *admission.batch_tasks}
         singly = {lane for lane in by_lane if holding.singly and kind_of_lane(lane) not in in_bulk}
@@ -139,7 +146,12 @@ class PrefetchControl:
         is_surplus = holding.is_stuck or holding.returns_waiting
         if is_surplus:
             self.note_returned(admission.waiting)
-        return not accepts or is_surplus or self._has_overdue_calls()
+        return (
+            not accepts
+            or is_surplus
+            or self._rated_gathers.has_surplus
+            or self._has_overdue_calls()
+        )
 
     def _prefetch_by_rate(self, running: int, now: float) -> int:
         """Return how many calls the rate of the processor lets the worker hold."""
@@ -196,7 +208,7 @@ class PrefetchControl:
         by_lane = Counter(map(self._lane_of, running))
         owed = self._lane_turns.next_lane
 
-        prefetch = self._prefetch_of_gathers()
+        prefetch = {}
         for lane in (_HELD, *self._consumer.call_lanes(self._triage.separate)):
             socket = kind_of_lane(lane)
             yields = owed not in (None, lane) and rank_of_lane(lane) >= rank_of_lane(owed or lane)
@@ -206,17 +218,30 @@ class PrefetchControl:
             prefetch[lane] = calls
         return prefetch
 
-    def _prefetch_of_gathers(self) -> dict[str, int]:
-        """Return 0 where a slow rate has paused: a call that it gave back would return at once."""
-        now = self._admission.clock.monotonic()
-        slow_rates = self._admission.slow_rates
-        is_paused = slow_rates.of_processor and now < slow_rates.of_processor.paused_until
-        is_open = self.is_open and not (self._has_stuck_gathers or is_paused)
+    def _prefetch_of_gathers(
+        self, running: Sequence[ActiveCall], by_rate: int, now: float
+    ) -> dict[str, int]:
+        """Return the prefetch of the lanes of gathers; the processor's rate allows `by_rate`."""
+        admission = self._admission
+        most = MAX_GATHERED if self.is_open and not self._has_stuck_gathers else 0
+        if not (admission.socket_rates or admission.rate.per_second or admission.slow_rates.all):
+            self._rated_gathers = RatedGathers()
+            return {GATHERS: most}
 
-        return {GATHERS: MAX_GATHERED if is_open else 0} | {
-            ranked_lane(f"{GATHERS}:{socket}", rank_of(priority)): 0
-            for socket, rate in slow_rates.of_sockets.items()
-            if now < rate.paused_until
+        def of_calls(socket: str) -> int:
+            limit = min(by_rate, MAX_GATHERED)
+            return admission.max_prefetch_of_socket(socket, running, limit, _RATE_SECONDS)
+
+        by_socket = self._rated_gathers.prefetch(admission, now, of_calls)
+        # While a slow rate pauses, a call that it gave back would return at once.
+        most = most if by_rate else 0
+        for socket, rate in admission.slow_rates.of_sockets.items():
+            if now < rate.paused_until:
+                by_socket[socket] = 0
+
+        return {GATHERS: most} | {
+            ranked_lane(f"{GATHERS}:{socket}", rank_of(priority)): min(most, values)
+            for socket, values in by_socket.items()
             for priority in PRIORITIES
         }
 

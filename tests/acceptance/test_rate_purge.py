@@ -24,6 +24,22 @@ processors:
                 file.write("ran\\n")
     sockets: {{f: f}}
 """
+GATHERING = """
+version: 1
+network: w
+processors:
+  p:
+    source:
+      code: |
+        def each(x):
+            yield x
+        def f(xs):
+            with open({ran!r}, "a") as file:
+                file.write("ran\\n")
+    sockets: {{each: each, f: {{task: f, rate: 5/s}}}}
+plugs:
+  - {{from: p.each, to: p.f, gather: p.each, name: lists}}
+"""
 
 
 @pytest.fixture
@@ -44,3 +60,16 @@ def test_calls_behind_a_rate_limit_are_seen_and_purged(cluster: Cluster, tmp_pat
         until(lambda: not queues.count_waiting(control, ["w.p.f"]), "nothing is left in the queue")
         until(lambda: len(ran.read_text().split()) + purged == SENT, "each call ran or was purged")
     assert purged > SENT // 2
+
+
+def test_complete_gathers_behind_a_rate_limit_are_purged(cluster: Cluster, tmp_path: Path) -> None:
+    ran, command = tmp_path / "ran", Command(cluster.home)
+    command.ok("apply", "-", "-y", "--wait", stdin=GATHERING.format(ran=str(ran)))
+    command.ok("-q", "send", "p.each", "--each", "-", stdin="1\n" * 200)
+
+    with cluster.control() as control:
+        until(lambda: ran.exists() and len(ran.read_text().split()) >= 10, "calls run")
+        until(lambda: not queues.count_waiting(control, ["w.p.each"]), "all values are yielded")
+        purged = queues.purge(control, "w.lists")
+        assert purged > 20
+        until(lambda: len(ran.read_text().split()) + purged == 200, "each call ran or was purged")

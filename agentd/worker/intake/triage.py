@@ -150,8 +150,8 @@ class Triage:
                 if now < self.blocked[socket]:
                     continue
                 lane = f"{lane}:{socket}"
-            elif lane == GATHERS and route.socket.spec.rate:  # the rate may have to pause it
-                lane = f"{lane}:{socket}"
+            elif lane == GATHERS and (route.socket.spec.rate or route.processor.spec.rate):
+                lane = f"{lane}:{socket}"  # the rate may have to narrow it
             lanes[queue] = ranked_lane(lane, route.rank)
         return self.of_loaded(lanes)
 
