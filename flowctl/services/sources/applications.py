@@ -120,7 +120,7 @@ class Discovery:
         keys = _in_place(spec, report, hosts) if is_in_place else self._for_copy(spec, report, copy)
 
         looked_up = {*report.variables, *variable_scan.mentioned_variables(str(root), uploaded)}
-        looked_up |= set() if spec.env_file else _of_libraries(uploaded, hosts)
+        looked_up |= set() if spec.env_file else library_variables.read_by(uploaded, os.environ)
         shell_names += shell_variables.other_spellings(looked_up, shell_names)
 
         if not (spec.env_file or self._is_private):
@@ -485,14 +485,6 @@ def _unlisted(source: Source, python: str) -> str:
 def _import_path(folders: Iterable[str]) -> dict[str, str]:
     path = os.pathsep.join(folders)
     return {"PYTHONPATH": path} if path else {}
-
-
-def _of_libraries(files: set[str], hosts: Hosts | None) -> set[str]:
-    """Return the prefixes of the variables of libraries, and those that tasks already have."""
-    prefixes = library_variables.prefixes_for(files)
-    applied = hosts.applied.env_file if hosts and hosts.applied else ()
-    stored = (name for file in applied for name in file.shell)
-    return prefixes | {name for name in stored if name.startswith(tuple(prefixes))}
 
 
 def _as_at_home(spec: ProcessorSpec, first: HomeImport, shell: list[str]) -> HomeImport:

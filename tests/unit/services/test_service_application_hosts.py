@@ -107,10 +107,12 @@ def test_an_upload_gets_and_keeps_the_variables_of_its_libraries(
 ) -> None:
     write(project, {"shop.py": "def export():\n    import boto3\n"})
     monkeypatch.setenv("AWS_PROFILE", "production")
-    monkeypatch.setenv("OPENAI_API_KEY", "of-another-project")
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "of-the-person-who-applies")
+    monkeypatch.setenv("AWS_ENDPOINT_URL", "http://ann:password@127.0.0.1")
+    monkeypatch.setenv("OPENAI_ORG_ID", "of-another-project")
     (shell,) = apply(control, "r.yaml")[0].env_file
     assert "AWS_PROFILE" in shell.shell
-    assert "OPENAI_API_KEY" not in shell.shell
+    assert not {"AWS_SECRET_ACCESS_KEY", "AWS_ENDPOINT_URL", "OPENAI_ORG_ID"} & {*shell.shell}
 
     monkeypatch.delenv("AWS_PROFILE")
     with pytest.raises(Refused, match="the tasks have AWS_PROFILE from an earlier apply"):
