@@ -3,6 +3,7 @@
 import socket
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from typing import Any
 
@@ -20,6 +21,12 @@ from flowctl.portable.celery.differences import differences, other_applications
 from flowctl.portable.celery.loading import Loaded
 from flowctl.portable.celery.other_brokers import overriding_url
 from flowctl.portable.celery.support import CHORDS
+
+
+@pytest.fixture
+def old_broker(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let `memory://` stand for a server."""
+    monkeypatch.setattr("kombu.transport.memory.Transport.driver_type", "redis")
 
 
 def application(**settings: Any) -> Celery:
@@ -79,6 +86,7 @@ def waiting(queue: str) -> int:
     return int(kombu.Connection("memory://").default_channel._size(queue))
 
 
+@pytest.mark.usefixtures("old_broker")
 def test_a_send_over_another_connection_is_refused() -> None:
     app = application()
     with kombu.Connection("memory://one") as old:
@@ -89,6 +97,7 @@ def test_a_send_over_another_connection_is_refused() -> None:
 
 
 @pytest.mark.parametrize("name", ["CELERY_BROKER_URL", "CELERY_BROKER_WRITE_URL"])
+@pytest.mark.usefixtures("old_broker")
 def test_a_variable_that_replaces_flowctls_url_is_refused(name: str, monkeypatch) -> None:
     monkeypatch.setenv(name, "memory://")
     app = Celery("shop", set_as_current=False, broker="flowctl://")
@@ -99,18 +108,21 @@ def test_a_variable_that_replaces_flowctls_url_is_refused(name: str, monkeypatch
     assert warnings[0].startswith("another transport (")
 
 
+@pytest.mark.usefixtures("old_broker")
 def test_results_in_flowctl_need_its_broker() -> None:
     app = Celery("shop", set_as_current=False, broker="memory://", backend="flowctl://")
     with pytest.raises(Misconfigured, match="broker_url leads to another broker"):
         app.send_task("shop.add")
 
 
+@pytest.mark.usefixtures("old_broker")
 def test_a_second_application_keeps_its_broker() -> None:
     assert application().amqp.send_task_message
     Celery("mail", set_as_current=False, broker="memory://").send_task("mail.send", queue="second")
     assert waiting("second") == 1
 
 
+@pytest.mark.usefixtures("old_broker")
 def test_a_worker_of_celery_finishes_its_chains_on_the_old_broker(monkeypatch) -> None:
     monkeypatch.setenv("CELERY_BROKER_URL", "memory://")
     monkeypatch.setattr("celery.app.trace._localized", [{}, (), "celery@old"])
@@ -127,6 +139,13 @@ def test_a_sender_that_has_not_imported_flowctl_refuses_the_variable(monkeypatch
         [sys.executable, "-c", sender], capture_output=True, text=True, check=False
     )
     assert "Misconfigured: add was not sent: CELERY_BROKER_URL leads" in done.stderr
+
+
+def test_a_test_can_send_to_memory_also_from_a_thread() -> None:
+    app = Celery("shop", set_as_current=False, broker="memory://", backend="flowctl://")
+    with ThreadPoolExecutor() as threads:
+        threads.submit(app.send_task, "shop.add", queue="tested").result()
+    assert waiting("tested") == 1
 
 
 def test_further_applications_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:
