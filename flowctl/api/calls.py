@@ -38,6 +38,7 @@ from flowctl.model.networks.flow import Socket
 from flowctl.output.render.basics.table import VERSION, builtin
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.tasks.run_summaries import RunSummary
+from flowctl.portable.tasks.sending import EMPTY_KEY
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.calls.replies import PendingCall
@@ -402,6 +403,8 @@ def _options(request: Request, token: Token) -> SendOptions:
     """
     headers = request.headers
     given_key = headers.get(_KEY)
+    if given_key == "":
+        raise InvalidInput(EMPTY_KEY, remedy="give Idempotency-Key a value, or omit the header")
     key = f"{token.name} {given_key}" if given_key else ""
 
     restart_failed = headers.get("flowctl-restart-failed", "false")

@@ -77,11 +77,14 @@ def _is_for_function(control: Control, socket: Socket, given: Invocation, name: 
 
 
 def _parameter_for(name: str, known: Sequence[Argument], given: Invocation) -> Argument | None:
-    """Return the parameter that would take a keyword; `**kwargs` counts in a call by keywords."""
+    """Return the parameter that would take a keyword; `**kwargs` counts in a call by keywords.
+
+    It does not count for `timeout`, which changes neither whether nor when the function runs.
+    """
     for parameter in known:
         if parameter.name == name and not parameter.kind.startswith("VAR_"):
             return parameter
-    if given.named or given.value is OMITTED:
+    if name != "timeout" and (given.named or given.value is OMITTED):
         return next((parameter for parameter in known if parameter.kind == "VAR_KEYWORD"), None)
     return None
 

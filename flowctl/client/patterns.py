@@ -39,6 +39,7 @@ from flowctl.model.calls.values import JSON
 from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.tasks import compositions
 from flowctl.portable.tasks.compositions import Chain, Composable, Composition
+from flowctl.portable.tasks.sending import EMPTY_KEY
 lazy from flowctl.client.session import ClientSession
 
 ERRORS = ("stop", "keep")
@@ -74,8 +75,11 @@ class PatternPart(ABC):
         other._tags = SendOptions(tags=self._tags).with_tags(tags).tags  # noqa: SLF001
         return other
 
-    def _options(self, key: str = "", delay: Duration = 0.0) -> SendOptions:
-        options = SendOptions(key=key, delay=delay_seconds(delay), tags=self._tags)
+    def _options(self, key: str | None = None, delay: Duration = 0.0) -> SendOptions:
+        if key == "":
+            raise InvalidInput(EMPTY_KEY, remedy="for a send without a key, use None")
+
+        options = SendOptions(key=key or "", delay=delay_seconds(delay), tags=self._tags)
         return options.with_urgency(*self._urgency)
 
     def _refuse_options(self) -> None:
@@ -155,7 +159,7 @@ class Pattern(PatternPart):
         return self
 
     def __call__(
-        self, value: object = None, *, timeout: Duration | None = None, key: str = ""
+        self, value: object = None, *, timeout: Duration | None = None, key: str | None = None
     ) -> Any:
         """Send a value, wait, and return the final result.
 
@@ -170,7 +174,7 @@ class Pattern(PatternPart):
             return self.send(value, key=key).result(timeout)
 
     async def acall(
-        self, value: object = None, *, timeout: Duration | None = None, key: str = ""
+        self, value: object = None, *, timeout: Duration | None = None, key: str | None = None
     ) -> Any:
         """Return the same as a plain call, without blocking the event loop.
 
@@ -182,7 +186,7 @@ class Pattern(PatternPart):
         with within(timeout):
             return await (await self.asend(value, key=key)).aresult(timeout)
 
-    def send(self, value: object = None, *, key: str = "") -> Handle:
+    def send(self, value: object = None, *, key: str | None = None) -> Handle:
         """Send a value without waiting for the result. The canvas is durable when this returns.
 
         Sends with the same `key` run once.
@@ -193,11 +197,11 @@ class Pattern(PatternPart):
         """
         return self._send([value], self._options(key))[0]
 
-    async def asend(self, value: object = None, *, key: str = "") -> Handle:
+    async def asend(self, value: object = None, *, key: str | None = None) -> Handle:
         """Return the same as `send`, without blocking the event loop."""
         return await in_thread(self.send, value, key=key)
 
-    def send_many(self, values: Iterable[object], *, key: str = "") -> list[Handle]:
+    def send_many(self, values: Iterable[object], *, key: str | None = None) -> list[Handle]:
         """Send several values without waiting. All are durable when this returns.
 
         Raises:

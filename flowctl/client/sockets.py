@@ -194,7 +194,7 @@ class Socket(PatternPart):
         return _Prepared(
             record,
             payloads,
-            self._options(options.get("key") or "", options.get("delay") or 0.0),
+            self._options(options.get("key"), options.get("delay") or 0.0),
             timeout_seconds(options.get("timeout")),
         )
 
@@ -263,7 +263,7 @@ class Socket(PatternPart):
         return await in_thread(self.send, value, key=key, delay=delay, **named)
 
     def send_many(
-        self, values: Iterable[object], *, key: str = "", delay: Duration = 0.0
+        self, values: Iterable[object], *, key: str | None = None, delay: Duration = 0.0
     ) -> list[Handle]:
         """Send several values, each as a separate call. All are durable when this returns.
 
@@ -275,7 +275,7 @@ class Socket(PatternPart):
             return []
         with sending(count=len(payloads)):
             record = self._find()
-        key = key or self._chosen.get("key") or ""
+        key = self._chosen.get("key") if key is None else key
         options = self._options(key, delay or self._chosen.get("delay") or 0.0)
         ids = calls.send(self._session.control, record, payloads, options.for_list())
         return [

@@ -41,6 +41,7 @@ from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import Socket
 from flowctl.output.render.calls.call_tables import body_value
+from flowctl.portable.tasks.sending import EMPTY_KEY
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
@@ -64,7 +65,7 @@ Arguments = Annotated[
 ]
 Each = Annotated[bool, typer.Option("--each", help="Make one call per line of the input.")]
 Key = Annotated[
-    str,
+    str | None,
     typer.Option("--key", help="Idempotency key: if it is already on record, nothing runs again."),
 ]
 RestartFailed = Annotated[
@@ -111,7 +112,7 @@ def call(
     raw: Bytes = False,
     arg: Arguments = None,
     timeout: Timeout = "",
-    key: Key = "",
+    key: Key = None,
     restart_failed: RestartFailed = False,
     priority: Priority = "",
     expires: Expires = None,
@@ -135,7 +136,7 @@ def call(
     if is_timed and (each or is_async or canvases.parse_canvas(socket)):
         raise InvalidInput("--timing needs one task and one call to wait for")
 
-    options = SendOptions(key=key, restart_failed=restart_failed)
+    options = SendOptions(key=_key_of(key), restart_failed=restart_failed)
     options = options.with_urgency(priority, expires).with_tags(tag)
 
     if each:
@@ -350,7 +351,7 @@ def send(
     raw: Bytes = False,
     each: Each = False,
     arg: Arguments = None,
-    key: Key = "",
+    key: Key = None,
     restart_failed: RestartFailed = False,
     delay: Annotated[
         str, typer.Option("--delay", help="Delay the delivery, for example by 30s.")
@@ -385,7 +386,7 @@ def send(
 
     with session.control_for_send() as control, item_writer("sent", session.flags) as show:
         options = SendOptions(
-            key=key,
+            key=_key_of(key),
             delay=seconds(delay),
             run_id=new_id() if broadcast else "",
             restart_failed=restart_failed,
@@ -461,3 +462,10 @@ def result(
             failed = sum(results.print(control, answer_of(call_id)) for call_id in ids)
         if failed:
             raise typer.Exit(exit_codes.FAILED)
+
+
+def _key_of(given: str | None) -> str:
+    """Return the value of `--key`; an empty one usually comes from a variable that is not set."""
+    if given == "":
+        raise InvalidInput(EMPTY_KEY, remedy="give --key a value, or omit it")
+    return given or ""

@@ -156,8 +156,6 @@ class Sender(Composable[P, R]):
         last. See `Composition.options`.
         """
         sending.check_key(key)
-        if key == "":
-            warnings.warn("the key is empty, so each send runs the task; use None", stacklevel=2)
 
         given: dict[str, object] = {
             "delay": delay,
@@ -381,7 +379,7 @@ class Task(Sender[P, R]):
             raise TypeError(f"{self.name}.handle() takes either the ID of a call or a `key`")
         from flowctl.portable.tasks.derived_ids import normalized_id  # `uuid` takes time to import
 
-        sending.check_key(key)
+        sending.check_key(None if key == "" else key)
         call_id = normalized_id(call_id)
         if key:
             call_id = sending.dispatcher().run_client(self.app).id_of_key(self, key)

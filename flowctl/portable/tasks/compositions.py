@@ -163,34 +163,34 @@ class Composition(Generic[R_co]):
         changed.tags = add_tags(self.tags, tags)
         return changed
 
-    def send(self, *, key: str = "", restart_failed: bool = False) -> Handle[R_co]:
+    def send(self, *, key: str | None = None, restart_failed: bool = False) -> Handle[R_co]:
         """Send it without waiting.
 
         It is durable when this returns; all sends with one `key` run it once. With
         `restart_failed`, the key starts it again if its run has failed or was cancelled.
         """
-        sending.check_key_type(key)
-        return sending.dispatcher().send_composition(self, key, restart_failed)  # type: ignore[no-any-return]
+        sending.check_given_key(key)
+        return sending.dispatcher().send_composition(self, key or "", restart_failed)  # type: ignore[no-any-return]
 
     def call(
         self,
         *,
-        key: str = "",
+        key: str | None = None,
         restart_failed: bool = False,
         timeout: float | str | timedelta | datetime | None = None,
     ) -> R_co:
         """Send it, wait, and return its result; raises `CallFailed` or `TimedOut`."""
         return self.send(key=key, restart_failed=restart_failed).result(timeout)
 
-    async def asend(self, *, key: str = "", restart_failed: bool = False) -> Handle[R_co]:
+    async def asend(self, *, key: str | None = None, restart_failed: bool = False) -> Handle[R_co]:
         """Do the same as `send`, without blocking the event loop."""
-        sending.check_key_type(key)
-        return await sending.dispatcher().asend_composition(self, key, restart_failed)  # type: ignore[no-any-return]
+        sending.check_given_key(key)
+        return await sending.dispatcher().asend_composition(self, key or "", restart_failed)  # type: ignore[no-any-return]
 
     async def acall(
         self,
         *,
-        key: str = "",
+        key: str | None = None,
         restart_failed: bool = False,
         timeout: float | str | timedelta | datetime | None = None,
     ) -> R_co:

@@ -24,6 +24,9 @@ def to_priority(value: Any) -> str:
     return str(value).lower()
 
 
+EMPTY_KEY = "the key is empty, so it would not prevent a second call"
+
+
 def describe_invalid_key(key: str) -> str:
     """Return why UTF-8 cannot encode an idempotency key; empty if it can."""
     try:
@@ -35,15 +38,17 @@ def describe_invalid_key(key: str) -> str:
     return ""
 
 
-def check_key_type(key: object) -> None:
-    """Raise `TypeError` unless an idempotency key is text, or None."""
+def check_given_key(key: object) -> None:
+    """Raise `TypeError` or `ValueError` unless a key is None, or text that is not empty."""
     if key is not None and not isinstance(key, str):
         raise TypeError(f"the key must be text, got {key!r}")
+    if key == "":
+        raise ValueError(f"{EMPTY_KEY}; for a send without a key, use None")
 
 
 def check_key(key: str | None) -> None:
     """Raise `TypeError` or `ValueError` unless an idempotency key is valid text, or None."""
-    check_key_type(key)
+    check_given_key(key)
     if key and (problem := describe_invalid_key(key)):
         raise ValueError(problem)
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from flowctl import Flow
-from flowctl.errors import InvalidInput
+from flowctl.errors import InvalidInput, TimedOut
 from flowctl.model.networks.flow import Task
 from flowctl.recipe.syntax.functions import functions
 from tests.support.stores import migrate_home
@@ -86,6 +86,27 @@ def test_a_keyword_that_may_be_either_is_refused(shop: Flow) -> None:
         shop.p.anything.send(size=1, delay=0)
     shop.p.fetch.options(key="once").send(url="later")
     assert sent(shop, "fetch") == {"url": "later"}
+
+
+def test_a_timeout_is_the_option_for_a_function_with_any_keywords(shop: Flow) -> None:
+    with pytest.raises(TimedOut):
+        shop.p.anything(size=1, timeout=0.05)
+    assert sent(shop, "anything") == {"size": 1}
+
+
+def test_an_empty_key_is_refused(shop: Flow) -> None:
+    lookup = shop.p.lookup
+    for send in (
+        lambda: lookup.send("a", key=""),
+        lambda: lookup.options(key="").send("a"),
+        lambda: lookup.send_many(["a"], key=""),
+        lambda: lookup.options(key="").send_many(["a"]),
+        lambda: (lookup | lookup).send("a", key=""),
+    ):
+        with pytest.raises(InvalidInput, match="the key is empty"):
+            send()
+    lookup.send("b", key=None)
+    assert len(shop._session.control.broker.peek("shop.p.lookup")) == 1
 
 
 def test_the_source_code_decides_before_a_worker_has_loaded_it(unloaded: Flow) -> None:

@@ -82,11 +82,12 @@ def test_a_tag_with_one_value_is_on_all_lines_of_its_run(flow: LocalFlow) -> Non
     assert set(labels(flow, monthly.send(["a"]).id).values()) == {"tenant=a"}
 
 
-def test_an_empty_key_causes_a_warning(flow: LocalFlow) -> None:
-    with pytest.warns(UserWarning, match="the key is empty") as caught:
-        unkeyed = audit.options(key="")
-    assert caught[0].filename == __file__
-    assert unkeyed.send("a").id != unkeyed.send("a").id
+def test_an_empty_key_is_refused(flow: LocalFlow) -> None:
+    with pytest.raises(ValueError, match="the key is empty"):
+        audit.options(key="")
+    with pytest.raises(ValueError, match="the key is empty"):
+        audit.s("a").send(key="")
+    assert flow.results(audit) == []
 
 
 def test_a_key_that_is_not_unicode_is_refused(flow: LocalFlow) -> None:
