@@ -20,6 +20,7 @@ from msgspec.structs import replace
 
 from flowctl.base.system import ssh_calls
 from flowctl.base.system.file_names import slashed
+from flowctl.base.text.environments import environment_in_name
 from flowctl.base.text.formatting import first_of, printable
 from flowctl.errors import Denied, FlowError, InvalidInput, NotFound, NotText, Refused
 from flowctl.model.networks import snapshots
@@ -32,7 +33,12 @@ from flowctl.recipe.syntax.imports import foreign_packages
 from flowctl.services.control import Control
 lazy from flowctl.base.text import texts
 lazy from flowctl.recipe.dependencies import detect, pyproject
-lazy from flowctl.services.sources import installed_versions, lock_checks, variable_scan
+lazy from flowctl.services.sources import (
+    installed_versions,
+    local_settings,
+    lock_checks,
+    variable_scan,
+)
 lazy from flowctl.services.sources.project_files import read_project
 
 if TYPE_CHECKING:
@@ -194,7 +200,7 @@ class ProjectCode:
         for file in missing:
             name = re.escape(Path(file).stem).encode()
             star = re.compile(rb"(?m)^\s*from\s+(?:[\w.]*\.)?%b\s+import\s+\*" % name)
-            is_intended = any(Path(file).name in pattern for pattern in source.exclude)
+            is_intended = local_settings.is_intended(file, source.exclude)
             if not is_intended and any(map(star.search, modules.values())):
                 ignored = _outermost_missing(file, self.entries(source.snapshot))
                 raise Refused(
@@ -288,7 +294,19 @@ class ProjectCode:
         private = [*astuple(settings.paths), settings.secret_keys]
         files = (file for processor in self._spec.processors for file in processor.env_file)
         private += [Path(file.path) for file in files if file.path]
-        return read_project(folder, exclude, private, warns=self._warns)
+        return read_project(
+            folder, exclude, private, warns=self._warns, runs_here=self._runs_here()
+        )
+
+    def _runs_here(self) -> bool:
+        """Return whether the tasks can read the project's folder, and may use its settings.
+
+        A copy in another environment must not reach the databases that these settings name.
+        """
+        settings = self._control.settings
+        is_apart = any(spec.container.image or spec.run_as for spec in self._spec.processors)
+        is_copy = environment_in_name(self._spec.name)
+        return not (settings.shared or settings.ssh or is_apart or is_copy)
 
     def _owner(self, snapshot: str) -> str:
         return _owner(self._control, snapshot, self._spec.name)

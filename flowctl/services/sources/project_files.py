@@ -16,6 +16,7 @@ from flowctl.base.text.formatting import first_of, printable, size
 from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.snapshots import MAX_FILES, MAX_SIZE, FileKind, Upload
+from flowctl.services.sources import local_settings
 from flowctl.services.sources.git_index import GitIndex
 from flowctl.services.sources.ignored_files import Ignored, rules_of, verdict
 lazy from flowctl.base.text import lfs_pointers
@@ -49,11 +50,17 @@ _SQLITE = b"SQLite format 3\0"
 
 
 def read_project(
-    folder: str, exclude: Sequence[str] = (), private: Iterable[Path] = (), *, warns: bool = True
+    folder: str,
+    exclude: Sequence[str] = (),
+    private: Iterable[Path] = (),
+    *,
+    warns: bool = True,
+    runs_here: bool = False,
 ) -> Upload:
     """Return the files of a project, without those that match `exclude` and the paths in `private`.
 
     Without `warns`, the files are not searched for secrets and other reasons for a warning.
+    `runs_here` means that all tasks run on this machine, and may read its `local_settings`.
 
     Raises:
         TooLarge: they exceed a limit; no file has been read then.
@@ -62,6 +69,11 @@ def read_project(
     index = GitIndex(Path(folder).resolve())
     files, skipped = _read_files(folder, exclude, private, index)
     _refuse_unfiltered(files)
+    if runs_here:
+        contents = {path: content for path, (_, content) in files.items()}
+        added = local_settings.stand_ins(Path(folder).resolve(), exclude, contents)
+        files |= {path: ("file", content) for path, content in added.items()}
+
     if not warns:
         return Upload(*snapshots.pack(files), ())
     warnings = (

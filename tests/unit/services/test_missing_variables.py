@@ -14,6 +14,7 @@ from flowctl.errors import InvalidInput, Refused
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, python_flows, recipe_reading, recipes
 from flowctl.services.sources import probes
+from flowctl.services.sources.project_code import ProjectCode
 from tests.support import warm_cli
 from tests.support.command import Command
 from tests.support.projects import write
@@ -162,15 +163,40 @@ def test_the_settings_of_django_count_but_not_their_name(project: Path, tmp_path
 @pytest.mark.slow
 @pytest.mark.parametrize("exclude", [[], ["/varshop_local.py"], ["!/varshop_local.py"]])
 def test_local_settings_are_left_out_only_on_purpose(
-    project: Path, control: Control, exclude: list[str]
+    project: Path, control: Control, exclude: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     code = "try:\n    from varshop_local import *\nexcept ImportError:\n    pass"
     app = APP.format(code=code, options=f"source={{'exclude': {exclude}}}")
+    monkeypatch.setattr(type(control.settings), "shared", True)
     write(project, {"varshop.py": app, "varshop_local.py": "", ".gitignore": "varshop_local.py"})
 
     refused = pytest.raises(Refused, match=r"names of varshop_local\.py, which is not uploaded")
     with nullcontext() if exclude else refused:
         applying.plan(control, python_flows.read("varshop:app"))
+
+
+@pytest.mark.slow
+def test_a_single_machine_reads_local_settings_without_uploading_them(
+    project: Path, control: Control
+) -> None:
+    code = "try:\n    from varshop_local import *\nexcept ImportError:\n    pass"
+    files = {"varshop.py": APP.format(code=code, options=""), ".gitignore": "varshop_local.py"}
+    write(project, {**files, "varshop_local.py": "DATABASE = 'the-real-one'"})
+
+    (plan,) = applying.plan(control, python_flows.read("varshop:app"))
+    assert not plan.refusals
+    assert not any(b"the-real-one" in blob for blob in plan.recipe.blobs.values())
+
+    spec = plan.recipe.spec
+    snapshot = spec.processors[0].source.snapshot
+    stand_in = ProjectCode(control, spec, plan.recipe.blobs).content(snapshot, "varshop_local.py")
+    names = {"__file__": "varshop_local.py"}
+    exec(stand_in, names)
+    assert names["DATABASE"] == "the-real-one"
+
+    (project / "varshop_local.py").unlink()
+    with pytest.raises(RuntimeError, match="which is not uploaded"):
+        exec(stand_in, names)
 
 
 def test_an_undefined_variable_of_a_recipe_is_refused_unless_it_is_stored(
