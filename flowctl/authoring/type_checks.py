@@ -1,8 +1,9 @@
 """Finds the mistakes that an `App`'s annotations reveal: in types across plugs, and in paths.
 
-They are warnings, because an app may work although some values would not fit.
+Those in types are warnings, because an app may work although some values would not fit.
 
-The paths name fields of the input of a task, such as `order.customer` in `limit.by`.
+The paths name fields of the input of a task, such as `order.customer` in `limit.by`. One that
+cannot match is an error: no run would get the tag, or all customers would share one debounce.
 """
 
 from collections.abc import Iterator, Mapping
@@ -14,6 +15,7 @@ from flowctl.authoring.positions import of_plug, of_task
 from flowctl.authoring.schema_fit import Schema, misfit, obstacle
 from flowctl.authoring.step_uses import is_step_of
 from flowctl.authoring.triggers import plug_keys
+from flowctl.errors import InvalidInput
 from flowctl.portable.converters.conversion import list_of
 from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.tasks.app import App, Task
@@ -33,7 +35,7 @@ def type_warnings(app: App) -> list[str]:
     warnings = [
         f"{of_task(task)}: {task.name}(): {mistake}"
         for task in app.tasks.values()
-        for mistake in (*_path_mistakes(task), *_ignored_as_step(app, task))
+        for mistake in (*_webhook_mistakes(task), *_ignored_as_step(app, task))
     ]
     for number, (source, target, keys) in enumerate(app.plugs):
         mistakes = [
@@ -42,6 +44,37 @@ def type_warnings(app: App) -> list[str]:
         mistakes += _unfollowed(app, _socket(source), keys.get("on", "result"))
         warnings += [f"{of_plug(app, number)}: {mistake}" for mistake in mistakes]
     return warnings
+
+
+def check_paths(app: App) -> None:
+    """Raise `InvalidInput` for the first path that cannot match; the recipe must be valid."""
+    mistakes = [
+        f"{of_task(task)}: {task.name}(): {mistake}"
+        for task in app.tasks.values()
+        if not task.recipe_keys.get("webhook")
+        for mistake in _path_mistakes(task)
+    ]
+    mistakes += [
+        f"{of_plug(app, number)}: {mistake}"
+        for number, (source, target, keys) in enumerate(app.plugs)
+        for mistake in _delay_mistakes(app, _socket(source), plug_keys(source, target, keys))
+    ]
+    if mistakes:
+        raise InvalidInput(mistakes[0], remedy="correct the path, or add the field to the type")
+
+
+def _webhook_mistakes(task: Task[..., Any]) -> Iterator[str]:
+    """Yield the doubtful paths of a webhook, whose body may have more fields than its type."""
+    if task.recipe_keys.get("webhook"):
+        yield from _path_mistakes(task)
+
+
+def _delay_mistakes(app: App, source: str, keys: Mapping[str, Any]) -> Iterator[str]:
+    given = _output(app, source) if keys.get("on", "result") == "result" else None
+    delay = keys.get("delay")
+    until = delay.get("until") if isinstance(delay, Mapping) else None
+    if given and until and (reason := _path_obstacle(until, {keys.get("argument", ""): given})):
+        yield f'`delay.until` "{until}" cannot match the result of {source}: {reason}'
 
 
 def _socket(end: object) -> str:
@@ -58,10 +91,6 @@ def _plug_mistakes(app: App, source: str, target: str, keys: Mapping[str, Any]) 
     given = _output(app, source) if keys.get("on", "result") == "result" else None
     if given is None:
         return
-    delay = keys.get("delay")
-    until = delay.get("until") if isinstance(delay, Mapping) else None
-    if until and (reason := _path_obstacle(until, {keys.get("argument", ""): given})):
-        yield f'`delay.until` "{until}" cannot match the result of {source}: {reason}'
     given = list_of(given) if keys.get("gather") else given
     expected = _input(app, target, keys.get("argument", ""))
     if keys.get("none_as_default") and given.name == "None":

@@ -23,7 +23,7 @@ from flowctl.authoring import recipe_of
 from flowctl.authoring.apps import home_of, import_name_of_app, recipe_of_app
 from flowctl.authoring.parameters import parameters_of
 from flowctl.authoring.positions import with_position
-from flowctl.authoring.type_checks import type_warnings
+from flowctl.authoring.type_checks import check_paths, type_warnings
 from flowctl.authoring.values import import_location
 from flowctl.base.text.environments import original_of
 from flowctl.errors import InvalidInput, RecipeError
@@ -174,6 +174,7 @@ def _complete(
         return loaded
 
     with _importing_from(Path.cwd(), Path.cwd() / "src"):  # annotations may import
+        check_paths(app)
         warnings = (*loaded.warnings, *type_warnings(app))
         return replace(loaded, warnings=warnings, parameters=parameters_of(app))
 

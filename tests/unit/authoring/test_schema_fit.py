@@ -1,5 +1,7 @@
 """Which types fit each other across a plug; those that contain themselves are compared once."""
 
+from contextlib import nullcontext
+from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
 from typing import Any, Literal
@@ -8,7 +10,8 @@ import pytest
 
 from flowctl import App
 from flowctl.authoring.schema_fit import Schema, misfit
-from flowctl.authoring.type_checks import type_warnings
+from flowctl.authoring.type_checks import check_paths, type_warnings
+from flowctl.errors import InvalidInput
 
 
 @pytest.mark.parametrize(
@@ -41,6 +44,28 @@ def test_types_across_a_plug(given, expected, reason):
     app.plug(app.task(make), app.task(take))
     warnings = type_warnings(app)
     assert [text.endswith(f": {reason}") for text in warnings] == ([True] if reason else [])
+
+
+@dataclass
+class Booking:
+    guest: str
+
+
+@pytest.mark.parametrize("field", ["guest", "gust"])
+@pytest.mark.parametrize("key", ["tags", "debounce", "delay"])
+def test_a_path_that_cannot_match_is_refused(key, field):
+    def make() -> Booking: ...
+
+    def take(booking: Booking): ...
+
+    rules = {"tags": {"tags": {"guest": field}}, "debounce": {"debounce": {"by": field, "wait": 1}}}
+    app = App("paths")
+    delay = {"delay": {"until": field}} if key == "delay" else {}
+    app.plug(app.task(make), app.task(**rules.get(key, {}))(take), **delay)
+
+    refused = pytest.raises(InvalidInput, match=r'cannot match .* there is no field "gust"')
+    with refused if field == "gust" else nullcontext():
+        check_paths(app)
 
 
 def issue(kind):
