@@ -5,13 +5,21 @@ letters are none: their calls have failed, and stay in `flowctl errors`.
 """
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from flowctl.base.text.formatting import first_of
-from flowctl.errors import Refused
-from flowctl.model.addresses import QueueName, address_of, is_dead, short_name_of, socket_of
+from flowctl.errors import Denied, Refused
+from flowctl.model.addresses import (
+    QueueName,
+    address_of,
+    is_dead,
+    network_of,
+    short_name_of,
+    socket_of,
+)
 from flowctl.model.networks.naming import plug_queue
 from flowctl.model.networks.stored_schedules import ALL_KEYS
 from flowctl.model.networks.words import OF_APPS
@@ -21,7 +29,7 @@ from flowctl.services.networks.plans import Plan
 from flowctl.services.sources.planned_code import Origin
 lazy from flowctl.services.networks import affected, affected_schedules, risky_changes
 lazy from flowctl.services.networks.networks import waiting_text
-lazy from flowctl.services.queues import needed_steps
+lazy from flowctl.services.queues import backlog, needed_steps
 
 _MOST_NAMED = 3
 
@@ -40,6 +48,7 @@ def check(control: Control, planned: Plan) -> None:
         return
 
     found = [*_messages(control, planned), *_stored_work(control, planned, planned.changes)]
+    found += _in_users(control, planned)
     if not found:
         return
 
@@ -74,18 +83,35 @@ def _messages(control: Control, planned: Plan) -> Iterator[_Work]:
 
     spec = planned.recipe.spec
     redirected = {plug_queue(spec.name, plug) for plug in spec.plugs}  # by the recipe itself
-    other = planned.words.socket.upper()
 
     # `waiting` also has the queues of a canary that the plan withdraws, which nothing may block.
     for queue in affected.unconsumed_queues(control, planned.changes, spec):
         if queue in planned.waiting and not (is_dead(queue) or queue in redirected):
-            yield _Work(
-                queue,
-                f"{waiting_text(planned.waiting[queue])} in {queue}",
-                f"let the calls run, give them to another {planned.words.socket} with "
-                f"`flowctl queue move {queue} {other}`, "
-                f"or discard them with `flowctl queue purge {queue}`",
-            )
+            yield _waiting_in(queue, planned.waiting[queue], planned.words.socket)
+
+
+def _waiting_in(queue: QueueName, count: int, noun: str) -> _Work:
+    return _Work(
+        queue,
+        f"{waiting_text(count)} in {queue}",
+        f"let the calls run, give them to another {noun} with "
+        f"`flowctl queue move {queue} {noun.upper()}`, "
+        f"or discard them with `flowctl queue purge {queue}`",
+    )
+
+
+def _in_users(control: Control, planned: Plan) -> Iterator[_Work]:
+    """Yield the messages in the copies of other networks, which use this one as a processor."""
+    if not any(change.action == "remove" for change in planned.changes.changes):
+        return
+
+    with suppress(Refused, Denied):  # the transaction refuses it, or these queues are hidden
+        for changes, spec in control.store.flows.changes_of_users(planned.recipe.spec):
+            queues = [
+                name for name in affected.abandoned_queues(changes, spec) if not is_dead(name)
+            ]
+            for queue, count in backlog.count_left_by_removal(control, queues).items():
+                yield _waiting_in(queue, count, planned.words.socket)
 
 
 def _stored_work(control: Control, planned: Plan, changes: Changes) -> Iterator[_Work]:
@@ -115,6 +141,9 @@ def _forcing(planned: Plan, queue: QueueName) -> str:
     """Return how to make the change anyway; editors have no option for it."""
     if planned.origin is not Origin.EDIT:
         return "to leave the work waiting and move it afterwards, add --force"
+
+    if network_of(queue) != planned.changes.network:
+        return "to leave the work waiting, apply a recipe with --force"
 
     kind = planned.words.socket if _is_socket(planned, queue) else "plug"
     address = address_of(planned.changes.network, socket_of(queue))

@@ -141,6 +141,26 @@ def check_users(database: Database, target: NetworkSpec, ignored: Collection[str
             _expand(unlimited, declared_spec(present), present, target)
 
 
+def changes_of_users(database: Database, target: NetworkSpec) -> list[tuple[Changes, NetworkSpec]]:
+    """Return the changes and results in the networks that use one, if it became `target`.
+
+    Raises:
+        Refused: one of them needs a socket that the network would no longer have.
+    """
+    if any(processor.network for processor in target.processors):
+        target = _expand(database, target, flow_queries.spec(database, target.name))
+    return _changes_after(database, target)
+
+
+def _changes_after(database: Database, target: NetworkSpec) -> list[tuple[Changes, NetworkSpec]]:
+    found = []
+    for name in users(database, target.name):
+        present = flow_queries.spec(database, name)
+        after = _expand(database, declared_spec(present), present, target)
+        found += [(diff(present, after), after), *_changes_after(database, after)]
+    return found
+
+
 @contextmanager
 def _naming_user(database: Database, user: str, network: str) -> Iterator[None]:
     """Say in a refusal that it concerns another network, which uses this one."""

@@ -263,6 +263,11 @@ class Flows(Repository):
         """
         return embedded_networks.with_copies(self.database, changes)
 
+    @snapshot
+    def changes_of_users(self, target: NetworkSpec) -> list[tuple[diff.Changes, NetworkSpec]]:
+        """Return what `embedded_networks.changes_of_users` does."""
+        return embedded_networks.changes_of_users(self.database, target)
+
     @writing
     def renew_copies(self, network: str) -> None:
         """Update what a network contains of others that it uses, if they were changed without it.

@@ -193,3 +193,16 @@ def test_a_call_that_was_cancelled_in_its_queue_ends(
     assert calls.is_dropped(control, pending.ids)
     answer = pending.wait(control, 60)
     assert (answer.status, answer.socket) == (CallStatus.CANCELLED, "vat-rate.find")
+
+
+def test_a_socket_is_not_removed_while_calls_wait_for_its_copy(control: Control) -> None:
+    with_spare = TAX.replace("{add: f}", "{add: f, spare: f}")
+    apply(control, with_spare)
+    calls.send(control, sockets.find(control, "kiosk/vat-sum.spare"), [Payload(body=b"1")])
+    with pytest.raises(Refused, match=r"leave work behind: .* in kiosk\.vat-sum\.spare"):
+        apply(control, TAX)
+
+    control.broker.purge("kiosk.vat-sum.spare")
+    send_call(control)  # waits for a socket that stays
+    apply(control, TAX)
+    assert "vat-sum.spare" not in {one.name for one in control.store.flows.sockets("kiosk")}
