@@ -6,6 +6,7 @@ from typing import Any
 
 from flowctl.portable.celery.other_brokers import uses_flowctl
 lazy from flowctl.portable.celery import beat
+lazy from flowctl.portable.celery.loading import DATABASE_SCHEDULER, has_chosen_scheduler
 
 log = logging.getLogger("celery.beat")
 
@@ -16,7 +17,9 @@ def skip_scheduled_entries(sender: Any, **_: Any) -> None:
     scheduler = sender.scheduler
     if isinstance(sender, beat.ExecutorService) or not uses_flowctl(app):
         return
-    if beat.has_scheduler(app):
+
+    is_of_django = f"{type(scheduler).__module__}:{type(scheduler).__name__}" == DATABASE_SCHEDULER
+    if beat.has_scheduler(app) or (is_of_django and not has_chosen_scheduler(app, ())):
         log.warning("flowctl runs beat_scheduler, so this process sends nothing; stop it")
         _suspend(scheduler)
         return

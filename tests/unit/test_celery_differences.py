@@ -16,7 +16,7 @@ from celery.worker.control import Panel
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
-from flowctl.portable.celery import support
+from flowctl.portable.celery import loading, support
 from flowctl.portable.celery.code_scan import scan_code
 from flowctl.portable.celery.command_lines import Command
 from flowctl.portable.celery.description import django_queues
@@ -203,12 +203,26 @@ def test_a_scheduler_that_would_not_run_is_refused_until_one_is_chosen(monkeypat
     app = application(redbeat_redis_url="redis://127.0.0.1")
     assert refusal(app) == "with RedBeat (redbeat_redis_url"
 
+    assert refusal(app, commands=(Command("worker", {}),))
+    assert not refusal(app, commands=(Command("beat", {}),))
+    assert not refusal(app, commands=(Command("worker", {"beat": True}),))
+    app.conf.beat_scheduler = "celery.beat:PersistentScheduler"
+    assert not refusal(app)
+
+
+def test_django_celery_beat_runs_unless_a_scheduler_is_chosen(monkeypatch) -> None:
+    def scheduler(*commands: Command, **settings: str) -> str:
+        app = application(**settings)
+        loading._imply_scheduler(app, commands)
+        return app.conf.beat_scheduler
+
+    monkeypatch.delitem(sys.modules, "django_celery_beat.models", raising=False)
+    usual = scheduler()
+    assert usual != loading.DATABASE_SCHEDULER
+
     monkeypatch.setitem(sys.modules, "django_celery_beat.models", ModuleType("models"))
-    assert refusal(application()) == "with django-celery-beat (INSTALLED_APPS"
-    assert refusal(application(), commands=(Command("worker", {}),))
-    assert not refusal(application(), commands=(Command("beat", {}),))
-    assert not refusal(application(), commands=(Command("worker", {"beat": True}),))
-    assert not refusal(application(beat_scheduler="celery.beat:PersistentScheduler"))
+    assert scheduler() == scheduler(Command("worker", {})) == loading.DATABASE_SCHEDULER
+    assert scheduler(Command("beat", {})) == scheduler(beat_scheduler=usual) == usual
 
 
 def test_a_task_that_expects_batches_is_refused() -> None:

@@ -56,7 +56,8 @@ def describe(target: str) -> dict[str, Any]:
     code = scan_code(task.__module__ for task in tasks)
     queues = [conf.task_default_queue, *routed.values(), *declared, *django_queues(), *code.queues]
 
-    layout = Layout(conf, loaded.commands, queues)
+    lifetimes = {name: _lifetime(queue) for name, queue in app.amqp.queues.items()}
+    layout = Layout(conf, loaded.commands, queues, lifetimes)
     warnings += _add_tasks(layout, routed)
     entries: list[dict[str, Any]] = []
     warnings = [*_schedules_and_differences(loaded, tasks, code, layout, entries), *warnings]
@@ -72,6 +73,7 @@ def describe(target: str) -> dict[str, Any]:
         "entries": entries,
         "unrepeated_tasks": [task.name for task in tasks if not task.acks_late],
         "tasks_with_secrets": [task.name for task in tasks if _may_get_secrets(task)],
+        "chooses_queues": bool(code.queues or code.unknown_queues or _has_router(app)),
         "result_seconds": _result_seconds(app),
         "module_files": code.module_files,
         "warnings": [text for text in warnings if not isinstance(text, Harmless)],
@@ -99,6 +101,17 @@ def _result_seconds(app: Any) -> float:
     return 0.0 if seconds == _DAY else seconds or sys.float_info.max  # for ever
 
 
+def _has_router(app: Any) -> bool:
+    """Return whether code decides a route, and not only a table."""
+    return any(type(route).__name__ != "MapRoute" for route in app.amqp.routes)
+
+
+def _lifetime(queue: Any) -> float:
+    """Return the seconds after which the messages of a queue of kombu expire; 0 for never."""
+    milliseconds = (queue.queue_arguments or {}).get("x-message-ttl", 0)
+    return float(queue.message_ttl or milliseconds / 1000)
+
+
 def _add_tasks(layout: Layout, routed: dict[Any, str]) -> list[str]:
     """Give each task a socket in its queue; return the warnings about names that coincide.
 
@@ -118,7 +131,7 @@ def _add_tasks(layout: Layout, routed: dict[Any, str]) -> list[str]:
 
     for task, queue in routed.items():
         if name_of(task.name) not in {*shared, OTHER_TASKS}:
-            keys = {**_socket(task), **layout.keys_of(queue)}
+            keys = {**_socket(task), **layout.keys_of(queue), **layout.limits_of(queue)}
             layout.sockets_of(queue).setdefault(name_of(task.name), keys)
         elif protections := _protections(task):
             raise LookupError(
@@ -179,7 +192,7 @@ def _schedules_and_differences(
         layout.sockets_of(queue)  # only this entry may name the queue
         if layout.keys_of(queue):  # else the name of the processor is its routing key
             keys["payload"][CELERY]["delivery"] = {"routing_key": queue}
-        keys = {**_socket(task), **layout.keys_of(queue), **keys}
+        keys = {**_socket(task), **layout.keys_of(queue), **layout.limits_of(queue), **keys}
         entries.append({"name": entry.name, "processor": layout.processor_of(queue), "keys": keys})
 
     remarks = schedules.add_schedules(app, layout.sockets_of, add_entry)

@@ -217,8 +217,8 @@ def _queues(app: Any) -> Iterator[tuple[str, list[str]]]:
     bound = [(part.exchange, part.routing_key) for q in plain for part in (q, *q.bindings)]
     shared = (e for e, key in bound if e and (e.type != "direct" or bound.count((e, key)) > 1))
     yield "exchanges", sorted({exchange.name for exchange in shared if exchange.name} - {default})
-    known = {"x-max-priority", "x-queue-type"}
-    limited = [q for q in plain if q.max_length or q.max_length_bytes or q.message_ttl or q.expires]
+    known = {"x-max-priority", "x-queue-type", "x-message-ttl"}
+    limited = [q for q in plain if q.max_length or q.max_length_bytes or q.expires]
     limited += [q for q in plain if set(q.queue_arguments or ()) - known]
     yield "queue arguments", sorted({queue.name for queue in limited})
 

@@ -7,7 +7,7 @@ The queues of one worker's command line share a processor, whose sockets name th
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from flowctl.portable.celery.command_lines import WORKER, Command, worker_for
@@ -24,13 +24,22 @@ _BEAT_KEYS = {"concurrency": 1, "fork_executors": False, "track": "errors"}
 class Layout:
     """The processors of an application, as values of a recipe."""
 
-    def __init__(self, conf: Any, commands: Sequence[Command], queues: Sequence[str]) -> None:
+    def __init__(
+        self,
+        conf: Any,
+        commands: Sequence[Command],
+        queues: Sequence[str],
+        lifetimes: Mapping[str, float] | None = None,
+    ) -> None:
         """Make the processors for these queues, and for those of the workers.
+
+        `lifetimes` are the seconds after which messages expire, by queue.
 
         Raises:
             LookupError: a worker gets no queue, or no name.
         """
         self._conf = conf
+        self._lifetimes = lifetimes or {}
         self._workers = [command for command in commands if command.kind == WORKER]
         named = [queue for worker in self._workers for queue in worker.queues]
         excluded = [queue for worker in self._workers for queue in worker.excluded]
@@ -81,6 +90,11 @@ class Layout:
         """Return the keys that the sockets of a queue need."""
         return {"celery_queue": queue} if self._worker_for(queue) else {}
 
+    def limits_of(self, queue: str) -> dict[str, Any]:
+        """Return the keys with which the calls of a queue expire as its messages would."""
+        seconds = self._lifetimes.get(queue)
+        return {"queue": {"ttl": seconds}} if seconds else {}
+
     def sockets_of(self, queue: str) -> dict[str, Any]:
         """Return the sockets of the processor of a queue, which is added if it is new."""
         name = self.processor_of(queue)
@@ -89,7 +103,7 @@ class Layout:
             keys = {**keys, "concurrency": 0}
         sockets: dict[str, Any] = self._add(name, keys)["sockets"]
         other = OTHER_TASKS if name == name_of(queue) else name_in_queue(OTHER_TASKS, queue)
-        sockets[other] = {"task": OTHER_TASKS, **self.keys_of(queue)}
+        sockets[other] = {"task": OTHER_TASKS, **self.keys_of(queue), **self.limits_of(queue)}
         return sockets
 
     def remarks(self, routed: Collection[str]) -> list[str]:

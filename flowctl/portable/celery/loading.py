@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from flowctl.portable.celery.command_lines import Command, lines_of, worker_for
+from flowctl.portable.celery.command_lines import WORKER, Command, lines_of, worker_for
 
 _WORKER_SETTINGS = {
     "pool": "worker_pool",
@@ -17,6 +17,7 @@ _WORKER_SETTINGS = {
 }
 """The setting that each option replaces in the processes of its worker."""
 _BEAT_SETTINGS = {"scheduler": "beat_scheduler", "max_interval": "beat_max_loop_interval"}
+DATABASE_SCHEDULER = "django_celery_beat.schedulers:DatabaseScheduler"
 
 
 class Loaded(NamedTuple):
@@ -57,9 +58,23 @@ def load(
         for module in (name for command in commands for name in command.options.get("include", ())):
             app.loader.import_task_module(module)
         app.finalize()
+        _imply_scheduler(app, commands)
     finally:
         sys.argv[:] = arguments
     return Loaded(app, commands, options)
+
+
+def has_chosen_scheduler(app: Any, commands: Sequence[Command]) -> bool:
+    """Return whether a setting or a command line of beat decides which scheduler runs."""
+    settings = (str(key).lower() for key in app.conf.table(with_defaults=False, censored=False))
+    has_beat = any(command.kind != WORKER or command.options.get("beat") for command in commands)
+    return has_beat or any(name.endswith("beat_scheduler") for name in settings)
+
+
+def _imply_scheduler(app: Any, commands: Sequence[Command]) -> None:
+    """Use django-celery-beat if it is installed; most projects name it only in a command line."""
+    if "django_celery_beat.models" in sys.modules and not has_chosen_scheduler(app, commands):
+        _override(app.conf, _BEAT_SETTINGS, {"scheduler": DATABASE_SCHEDULER})
 
 
 def _require_celery() -> None:

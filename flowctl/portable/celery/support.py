@@ -146,8 +146,8 @@ TASK_OPTIONS = {
     "acks_on_failure_or_timeout acks_on_failure acks_on_timeout": _FAILED,
     "reject_on_worker_lost retry_on_worker_lost": _KILLED,
     "rate_limit": (
-        "the limit applies to each worker separately, and not to calls that are sent to another "
-        "queue; for one limit over all hosts, give the task `rate` in a recipe"
+        "the limit applies to each worker and each queue separately; "
+        "for one limit over all hosts, give the task `rate` in a recipe"
     ),
     "priority": SETTINGS["task_default_priority task_queue_max_priority"],
     "compression": _COMPRESSED,
@@ -240,7 +240,7 @@ FEATURES = {
         "send the task to each queue"
     ),
     "queue arguments": (
-        "no effect; to limit the length of a queue or the age of calls, set `queue` in a recipe"
+        "only x-message-ttl has an effect; to limit the length of a queue, set `queue` in a recipe"
     ),
     "django-celery-results": (
         "no rows of TaskResult are written; if pages or code read them, "
@@ -267,13 +267,12 @@ FEATURES = {
 """In the order of the warnings: what can lose work comes first."""
 STRATEGY = "the option Strategy"
 LATE_SENDS = "sends in signals of a shutdown or fork"
-_NAME_SCHEDULER = (
-    "set beat_scheduler, or give --celery the command line of beat too; "
-    'if you do not use it, set beat_scheduler = "celery.beat:PersistentScheduler"'
-)
 REFUSED = {
-    "django-celery-beat": f"the entries in its tables would not run; {_NAME_SCHEDULER}",
-    "RedBeat": f"the entries in Redis would not run; {_NAME_SCHEDULER}",
+    "RedBeat": (
+        "the entries in Redis would not run; "
+        "set beat_scheduler, or give --celery the command line of beat too; "
+        'if you do not use it, set beat_scheduler = "celery.beat:PersistentScheduler"'
+    ),
     STRATEGY: (
         "a task of celery-batches would get one message instead of a list; "
         "make it the task of an App with `batch`"

@@ -59,6 +59,8 @@ class Application:
     entries: Sequence[BeatEntry] = ()
     applied: Callable[[str], Sequence[ProcessorSpec]] = lambda _network: ()
     """Returns its processors in the network that a recipe names, as they are applied."""
+    chooses_queues: bool = False
+    """Whether its code may send a task to another queue than the route of that task."""
 
 
 Discover = Callable[[ProcessorSpec], Application | None]
@@ -244,7 +246,7 @@ class _Merge:
                 name, _override(inherited, values) if name != importer else values, sockets
             )
 
-        extend_protections(processors)
+        extend_protections(processors, chooses_queues=self._application.chooses_queues)
         return processors
 
     def _processor(self, name: str, declared: Values, sockets: Values) -> Values:

@@ -17,7 +17,7 @@ from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.schedule import Schedule
 from flowctl.portable.celery.messages import BEAT_ENTRY, CELERY
-from flowctl.portable.celery.names import BEAT_PROCESSOR, name_of
+from flowctl.portable.celery.names import BEAT_PROCESSOR, BEAT_TASK, name_of
 
 Sockets = dict[str, dict[str, Any]]
 """The sockets of a processor, as in a recipe."""
@@ -77,11 +77,19 @@ def with_entries(
         used = {name for processor, name in taken if processor == entry.processor}
         processor_sockets = sockets[entry.processor]
         is_paused = any(old.schedule.paused and _may_be_same(entry, old) for old in former)
+        is_paused = is_paused or _was_in_paused_check(entry, applied)
         keys = {**entry.keys, "paused": True} if is_paused else entry.keys
         processor_sockets[_new_name(entry, processor_sockets, used, names)] = keys
 
     _refuse_lost_pauses(former, sockets.get(BEAT_PROCESSOR, {}))
     return {name: {**values, "sockets": sockets[name]} for name, values in processors.items()}
+
+
+def _was_in_paused_check(entry: BeatEntry, applied: Sequence[ProcessorSpec]) -> bool:
+    """Return whether the task of beat has sent an entry so far, and is paused."""
+    checks = (old for old in _schedules(applied) if old.task == BEAT_TASK and old.schedule.paused)
+    # Without names, a scheduler class sends all entries.
+    return any(entry.name in (old.payload.get("names") or [entry.name]) for old in checks)
 
 
 def _refuse_lost_pauses(former: Sequence[_Applied], of_beat: Sockets) -> None:

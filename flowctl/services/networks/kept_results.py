@@ -15,5 +15,5 @@ def check(control: Control, seconds: float) -> None:
             f"result_expires keeps results for longer than the {duration(kept)} for which "
             "flowctl keeps calls; afterwards, the state of a task would be PENDING",
             remedy=f"set result_expires to at most {kept:.0f}, "
-            "or keep calls longer: flowctl gc --keep calls=TIME",
+            "keep your former result_backend, or keep calls longer: flowctl gc --keep calls=TIME",
         )

@@ -195,7 +195,15 @@ class Discovery:
             self.notes += celery_plans.kept_queues(added)
         processors = _processors(description, min(self._cores, MOST_BY_CORES))
         warn = self.warnings.append
-        return Application(processors, keys, warn, local_reason, description.entries, applied)
+        return Application(
+            processors,
+            keys,
+            warn,
+            local_reason,
+            description.entries,
+            applied,
+            description.chooses_queues,
+        )
 
     def _network(self, source: Source, description: Description) -> NetworkChoice:
         """Return the network for this and the earlier applications.

@@ -64,7 +64,7 @@ def added_queues(
     for processor in (processor for processor in applied if processor.source.celery):
         is_shared = any(socket.celery_queue for socket in processor.sockets)
         for socket in processor.sockets:
-            is_in_every_queue = socket.at_most_once or socket.hide_input
+            is_in_every_queue = socket.at_most_once or socket.hide_input or socket.rate
             if socket.task != OTHER_TASKS and is_in_every_queue:
                 continue
             if socket.celery_queue or not is_shared:

@@ -56,6 +56,8 @@ class Description(Struct, frozen=True, kw_only=True):
     """The tasks that Celery would not start again after a crash."""
     tasks_with_secrets: list[str] = []
     """The tasks that have a parameter such as `password`."""
+    chooses_queues: bool = False
+    """Whether a send names its queue, or a router depends on the arguments."""
     result_seconds: float = 0.0
     """How long its settings keep results in flowctl; 0 if they have the default."""
     module_files: dict[str, str] = {}

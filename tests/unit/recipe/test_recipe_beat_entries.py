@@ -103,6 +103,18 @@ def test_a_paused_entry_is_not_given_to_the_task_of_beat(names: list[str] | None
         with_entries(processors, [], network([entry("a", paused=True)]).processors, {})
 
 
+@pytest.mark.parametrize(("names", "paused"), [(["a"], {"a"}), (None, {"a", "b"})])
+def test_an_entry_stays_paused_when_it_leaves_the_task_of_beat(names, paused) -> None:
+    keys = {"task": "flowctl.beat", "every": 10, "payload": {"names": names}, "paused": True}
+    before = {**PROCESSORS, "celery-beat": {"sockets": {"check": keys}}}
+    applied = parse(RECIPE, folder="/shop", discover=lambda _: Application(before, {}, pytest.fail))
+
+    found = network([entry("a"), entry("b")], applied)
+    schedules = [own.schedule for own in found.processors[0].sockets if own.schedule]
+    assert len(schedules) == 2
+    assert {json.loads(one.payload)["x"] for one in schedules if one.paused} == paused
+
+
 def exported(found: BeatEntry, socket: str) -> str:
     return f"processors: {json.dumps({found.processor: {'sockets': {socket: found.keys}}})}"
 

@@ -43,7 +43,9 @@ def by_argument(name, args, kwargs, options, task=None):
 
 app = Celery("my.shop")
 app.conf.worker_concurrency = 3
-app.conf.task_queues = [Queue("celery"), Queue("feeds", Exchange("news", "topic"), "feed.rss")]
+feeds = Queue("feeds", Exchange("news", "topic"), "feed.rss")
+feeds.queue_arguments = {"x-message-ttl": 1500}
+app.conf.task_queues = [Queue("celery"), feeds]
 app.conf.task_routes = [by_argument, {
     "shop.tasks.mail*": "e.mail",
     re.compile(r".*\\.scan"): {"queue": "2nd"},
@@ -109,9 +111,12 @@ def test_queues_tasks_and_variables_are_found(
 
     found = {item.name: item for item in control.store.flows.spec("my-shop").processors}
     tasks = {name: {s.task for s in item.sockets} - {"other-tasks"} for name, item in found.items()}
-    assert tasks == {
+    for item in found.values():  # a sender may choose any queue
+        assert [s.rate.calls for s in item.sockets if s.task == "shop.tasks.mail"] == [10]
+        assert {s.queue.ttl for s in item.sockets} == {1.5 if item.name == "feeds" else 0}
+    assert {name: names - {"shop.tasks.mail"} for name, names in tasks.items()} == {
         "celery": {"dynamic", "x" * 80},
-        "e-mail": {"shop.tasks.mail"},
+        "e-mail": set(),
         "feeds": {"feed"},
         "reports": {"report"},
         "urgent": set(),
