@@ -18,6 +18,7 @@ import celery
 import pytest
 from celery import Celery, exceptions, group
 from kombu.exceptions import ChannelError, OperationalError
+from msgspec import structs
 
 from agentd.runtime.failures import EXPIRED_WHILE_WAITING
 from flowctl import LocalFlow
@@ -236,6 +237,21 @@ def test_a_task_id_that_is_used_again_has_the_latest_result(tasks: Any, kind: st
     for arguments, expected in (((2, 0), 2), ((1, ""), TypeError), ((large, ""), large)):
         tasks.add.apply_async(arguments, task_id=first.id)
         until(lambda value=expected: latest() == value, "the result is replaced")
+
+
+def test_a_second_send_runs_although_its_sender_cannot_know_the_first(
+    tasks: Any, tmp_path: Path
+) -> None:
+    notes = tmp_path / "notes"
+    signature = tasks.write.s(path=str(notes))
+    control = CLUSTER.session.control
+    task_id = signature.apply_async((0,), countdown=3600).id
+    waiting = control.store.timers.find(call_id_of(task_id)).message
+
+    socket = CLUSTER.socket(tasks.app, "celery", tasks.write.name)
+    later = structs.replace(waiting, sent_at=control.clock.now())
+    publish(control, socket, [waiting, later])
+    until(lambda: lines(notes) == ["(0,)"] * 2, "both have run")
 
 
 @pytest.mark.parametrize("task_id", [None, str(uuid.UUID(int=7)), "own-3"])

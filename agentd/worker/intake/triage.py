@@ -204,7 +204,13 @@ class Triage:
                 continue
 
             key = key_of(delivery.message)
-            if (held := flight.get(key) or placed.get(key)) is not None:
+            held = flight.get(key) or placed.get(key)
+            if held is not None and _is_second_send(held, delivery.message):
+                delivery = _as_own_call(delivery)
+                key = key_of(delivery.message)
+                held = flight.get(key) or placed.get(key)
+
+            if held is not None:
                 triaged.add_repeat(held, delivery)
             elif route is None:
                 triaged.unbound.append(delivery.tag)
@@ -286,6 +292,26 @@ class Triage:
             has_lane=socket.name in self.separate,
         )
         return _with_canary(route, assignment.canary.processor) if assignment.canary else route
+
+
+def _is_second_send(held: ActiveCall, message: Message) -> bool:
+    """Return whether a message is another send of a task ID, which Celery would run too.
+
+    Its sender could not know of the first send, because a waiting call may have no record.
+    """
+    if not held.route.processor.spec.source.celery or message.sent_at == held.message.sent_at:
+        return False
+    may_be_copy = (
+        one.again or one.keyed or one.scheduled or one.reason for one in (held.message, message)
+    )
+    return not any(may_be_copy)
+
+
+def _as_own_call(delivery: Delivery) -> Delivery:
+    """Return a delivery with another call ID, which is the same for each copy of its message."""
+    message = delivery.message
+    call_id = CallId(derived_id("second send", message.id, str(message.sent_at)))
+    return structs.replace(delivery, message=structs.replace(message, id=call_id))
 
 
 def _with_canary(route: CallRoute, processor: Processor) -> CallRoute:
