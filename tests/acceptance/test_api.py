@@ -156,6 +156,8 @@ def test_requests_with_one_key_run_once(api: Api, web: str, shop: Stage) -> None
     with ThreadPoolExecutor(5) as threads:
         assert set(threads.map(order, range(10))) == {4711}
     assert Counter(shop.executions())["4711"] == 1
+    empty = api("POST", at("step"), web, json=4711, headers={"Idempotency-Key": ""})
+    assert "the key is empty" in empty.text
     other = api("POST", at("step"), web, json=4712, headers={"Idempotency-Key": "order-1"})
     assert (other.status_code, "other arguments" in other.json()["detail"]) == (422, True)
     assert "4712" not in shop.executions()

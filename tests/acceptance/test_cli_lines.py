@@ -80,6 +80,12 @@ def test_several_batches_are_one_document_with_different_keyed_calls(shop: Comma
     shop.ok("queue", "purge", "a.long", "-y")
 
 
+def test_an_empty_key_sends_nothing(shop: Command) -> None:
+    for command in ("send", "call"):
+        assert "the key is empty" in shop(command, "a.large", "1", "--key", "").err
+    assert count_queued(shop, "large") == 0
+
+
 def test_a_value_that_is_too_deep_names_the_limit(shop: Command) -> None:
     deep = shop("send", "a.large", "[" * 5000 + "]" * 5000)
     assert "nested more than 250 levels" in deep.err
