@@ -51,6 +51,9 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
         os.chdir(setup["cwd"])
     activate_environment()
     _set_variables(setup)
+    if setup.get("works_in_files") and setup.get("files"):
+        with suppress(OSError):  # the user of `run_as` may have no home
+            os.chdir(os.environ["FLOWCTL_FILES"])  # the folder of the worker is deleted with it
     provide_flowctl()
     follow_settings()
     if setup["kind"] == "command":

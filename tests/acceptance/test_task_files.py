@@ -77,3 +77,18 @@ def test_an_upload_has_a_lasting_folder_and_its_written_copy_is_reported(
     assert reported in cluster.invoke("apply", "books.tasks:app", "-y", "--wait").stderr
     assert cluster.flowctl("call", "-n", "books", "tasks.book", "null").strip() == "2"
     until(lambda: reported in cluster.invoke("status").stdout, "status names the copy")
+
+
+def test_inline_code_keeps_what_it_writes_by_a_relative_path(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    code = (
+        "import os\n"
+        "def save(text): open('notes', 'w').write(text); return os.environ['FLOWCTL_FILES']"
+    )
+    processor = {"source": {"code": code}, "sockets": {"save": "save"}}
+    recipe = {"network": "inline", "processors": {"p": processor}}
+    write(tmp_path, {"inline.yaml": json.dumps(recipe)})
+    cluster.flowctl("apply", str(tmp_path / "inline.yaml"), "--wait")
+    folder = json.loads(cluster.flowctl("call", "-n", "inline", "p.save", '"kept"'))
+    assert Path(folder, "notes").read_text() == "kept"

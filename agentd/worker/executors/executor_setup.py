@@ -249,6 +249,7 @@ def start_process(
     own = {
         "scratch": scratch,
         "is_executor": True,
+        "works_in_files": not _code_folder(assignment, identity),
         "copy": _copy_of(spec.source),
         "temporary": place.parent if place else "",
     }
