@@ -1,11 +1,11 @@
-"""`plan` warns of the mistakes that the annotations of an app reveal, and of nothing else."""
+"""`plan` reports the mistakes that the annotations of an app reveal, and nothing else."""
 
 import importlib
 import sys
 
 import pytest
 
-from flowctl.errors import RecipeError
+from flowctl.errors import InvalidInput, RecipeError
 from flowctl.services.networks import python_flows
 
 SOURCE = """\
@@ -105,9 +105,10 @@ def test_a_gather_needs_a_list(warnings_of):
     ],
 )
 def test_a_path_that_cannot_match(warnings_of, parameters, keys, reason):
-    (warning,) = warnings_of(parameters=parameters, keys=keys)
-    assert warning.startswith("checked_shop.py:24: ship(): ")
-    assert warning.endswith(reason)
+    with pytest.raises(InvalidInput) as raised:
+        warnings_of(parameters=parameters, keys=keys)
+    assert raised.value.message.startswith("checked_shop.py:24: ship(): ")
+    assert raised.value.message.endswith(reason)
 
 
 @pytest.mark.parametrize(
