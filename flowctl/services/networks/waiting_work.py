@@ -83,35 +83,18 @@ def _messages(control: Control, planned: Plan) -> Iterator[_Work]:
 
     spec = planned.recipe.spec
     redirected = {plug_queue(spec.name, plug) for plug in spec.plugs}  # by the recipe itself
+    other = planned.words.socket.upper()
 
     # `waiting` also has the queues of a canary that the plan withdraws, which nothing may block.
     for queue in affected.unconsumed_queues(control, planned.changes, spec):
         if queue in planned.waiting and not (is_dead(queue) or queue in redirected):
-            yield _waiting_in(queue, planned.waiting[queue], planned.words.socket)
-
-
-def _waiting_in(queue: QueueName, count: int, noun: str) -> _Work:
-    return _Work(
-        queue,
-        f"{waiting_text(count)} in {queue}",
-        f"let the calls run, give them to another {noun} with "
-        f"`flowctl queue move {queue} {noun.upper()}`, "
-        f"or discard them with `flowctl queue purge {queue}`",
-    )
-
-
-def _in_users(control: Control, planned: Plan) -> Iterator[_Work]:
-    """Yield the messages in the copies of other networks, which use this one as a processor."""
-    if not any(change.action == "remove" for change in planned.changes.changes):
-        return
-
-    with suppress(Refused, Denied):  # the transaction refuses it, or these queues are hidden
-        for changes, spec in control.store.flows.changes_of_users(planned.recipe.spec):
-            queues = [
-                name for name in affected.abandoned_queues(changes, spec) if not is_dead(name)
-            ]
-            for queue, count in backlog.count_left_by_removal(control, queues).items():
-                yield _waiting_in(queue, count, planned.words.socket)
+            yield _Work(
+                queue,
+                f"{waiting_text(planned.waiting[queue])} in {queue}",
+                f"let the calls run, give them to another {planned.words.socket} with "
+                f"`flowctl queue move {queue} {other}`, "
+                f"or discard them with `flowctl queue purge {queue}`",
+            )
 
 
 def _stored_work(control: Control, planned: Plan, changes: Changes) -> Iterator[_Work]:
@@ -127,6 +110,21 @@ def _stored_work(control: Control, planned: Plan, changes: Changes) -> Iterator[
     for queue, sentence in affected_schedules.stranded_by(control, changes):
         every = f"{address_of(changes.network, socket_of(queue))}:{ALL_KEYS}"
         yield _Work(queue, sentence, f"delete the schedules with `flowctl schedule rm '{every}'`")
+
+
+def _in_users(control: Control, planned: Plan) -> Iterator[_Work]:
+    """Yield the messages in the copies of other networks, which use this one as a processor."""
+    if not any(change.action == "remove" for change in planned.changes.changes):
+        return
+
+    with suppress(Refused, Denied):  # the transaction refuses it, or these queues are hidden
+        for changes, spec in control.store.flows.changes_of_users(planned.recipe.spec):
+            queues = [
+                name for name in affected.abandoned_queues(changes, spec) if not is_dead(name)
+            ]
+            for queue, count in backlog.count_left_by_removal(control, queues).items():
+                remedy = f"let the calls run, or discard them with `flowctl queue purge {queue}`"
+                yield _Work(queue, f"{waiting_text(count)} in {queue}", remedy)
 
 
 def _keeping_name(planned: Plan, queue: QueueName) -> Iterator[str]:
