@@ -1,4 +1,4 @@
-"""Sends with keys that only a worker can check, as those of a restricted account."""
+"""Sends with keys that only a worker can check, as those of a webhook in an outage."""
 
 import json
 

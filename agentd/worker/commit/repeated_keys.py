@@ -1,8 +1,8 @@
 """Records as failures the messages with keys that would be dropped, but are no exact repeats.
 
 The ID of a call with a key derives from the key, so a second send is dropped as a duplicate. Most
-senders have compared the arguments and seen a cancellation, and get an error. Restricted accounts
-cannot, and neither can a webhook during an outage of the database.
+senders have compared the arguments and seen a cancellation, and get an error. Clients of earlier
+releases have not, and neither has a webhook during an outage of the database.
 """
 
 from collections.abc import Sequence

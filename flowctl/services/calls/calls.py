@@ -253,8 +253,7 @@ def reuse_key(
 
         unrun_ids = {call.id for call in ended if call.is_unrun and not _timed_out_in_join(call)}
         if to_reopen := sorted(unrun_ids - cancelled_messages):
-            with suppress(StateDenied):  # the worker replaces them in any case
-                traffic.keys.forget_inputs(socket.network, to_reopen)
+            repeated_keys.release(control, socket.network, to_reopen)
 
         inputs = fingerprints_of_send(prepared)
         claimed = repeated_keys.claim(control, socket.network, inputs, options.delay)
@@ -264,10 +263,7 @@ def reuse_key(
         run_statuses = {call.id: call.status for call in ended if call.id not in unrun_ids}
         delayed_ids = stored_calls.find_delayed(control, socket.queue, ids)
         withheld_ids = delayed_ids.union(run_statuses if options.delay else ())
-        is_exact = claimed.is_compared or options.items is not None  # else a worker compares them
-        if withheld_ids and not is_exact:
-            raise repeated_keys.uncompared(CallId(min(withheld_ids)))
-        if socket.spec.queue.max_length and is_exact:
+        if socket.spec.queue.max_length:
             # A reopened call is `QUEUED` even if the queue has refused its message.
             withheld_ids |= traffic.calls.dequeued_ids(ids) - set(to_reopen)
 

@@ -82,8 +82,6 @@ class PreparedCanvases(Struct, frozen=True):
     tags: Sequence[TagRow] = ()
     inputs: Fingerprints = {}
     """Empty without a key."""
-    is_list: bool = False
-    """Whether the IDs follow from the key and the inputs."""
     restart: RestartPlan | None = None
 
     def ids(self) -> list[CallId]:
@@ -182,7 +180,6 @@ def prepare(
         expects_reply=bool(reply_to),
         tags=_given_tags(ids, options, home_network, name),
         inputs=dict(zip(ids, inputs, strict=False)),
-        is_list=options.items is not None,
         restart=restart,
     )
 
@@ -244,6 +241,11 @@ def _commit(control: Control, prepared: PreparedCanvases) -> Committed:
         return traffic.successors.launch_restarts(prepared.restart, launches)
     if any(launch.call.replays for launch in launches):
         return traffic.successors.launch_replays(launches)
+
+    if prepared.inputs and not repeated_keys.reads_inputs(control):
+        # The commit of a repeat reads the unsent steps; the scheduler sends these in any case.
+        recorded = {call.id for call in traffic.calls.find(prepared.ids())}
+        launches = tuple(launch for launch in launches if launch.call.id not in recorded)
     return traffic.recorder.commit(launches)
 
 
@@ -288,10 +290,6 @@ def _claiming(control: Control, prepared: PreparedCanvases) -> AbstractContextMa
     first_id = prepared.ids()[0]
     canvas_keys.refuse_other_work(control, first_id, prepared.sockets)
     claimed = repeated_keys.claim(control, prepared.launches[0].call.network, prepared.inputs)
-    # No worker gets the repeat of a canvas.
-    is_exact = claimed.is_compared or prepared.is_list
-    if not is_exact and control.store.traffic.calls.find([first_id]):
-        raise repeated_keys.uncompared(first_id)
     return repeated_keys.released_on_error(control, claimed)
 
 

@@ -70,11 +70,7 @@ def id_of_key(control: Control, socket: Socket, key: str) -> CallId:
 def first_ids(
     control: Control, network: str, scope: str, options: SendOptions, inputs: Sequence[Fingerprint]
 ) -> list[CallId]:
-    """Return the IDs of the first calls of a key for these values, of a list or of a single send.
-
-    Raises:
-        KeyConflict: the account may not read the inputs on which the IDs depend.
-    """
+    """Return the IDs of the first calls of a key for the values of a list or single send."""
     uses = []
     for given in inputs:
         use = KeyUse(scope, options.key, given)
@@ -82,12 +78,8 @@ def first_ids(
             use = use._replace(position=items.count, occurrence=items.add(given.digest))
         uses.append(use)
 
-    try:
-        return control.store.traffic.list_keys.first_ids(network, uses)
-    except StateDenied as error:
-        if not (options.items and control.store.traffic.keys.used(network, [uses[0].single_id])):
-            raise
-        raise repeated_keys.uncompared(uses[0].single_id) from error
+    reads_inputs = repeated_keys.reads_inputs(control)
+    return control.store.traffic.list_keys.first_ids(network, uses, reads_inputs=reads_inputs)
 
 
 def ids_of_send(

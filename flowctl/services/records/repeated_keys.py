@@ -1,7 +1,7 @@
 """Refuses a send whose key was used with other arguments, before any of it is sent.
 
-The first sender records the input of a key, so of two senders at once only one succeeds. An account
-that may not read inputs cannot compare them; a worker does that (`agentd/worker/commit/`).
+The first sender records the input of a key, so of two senders at once only one succeeds. For an
+account that may not read inputs, Postgres does that (`state/accounts/sql/keys.sql`).
 """
 
 from collections.abc import Collection, Iterator
@@ -25,7 +25,6 @@ class KeyClaim(NamedTuple):
     network: str = ""
     new: Collection[CallId] = ()
     """The calls whose keys were not used before."""
-    is_compared: bool = True
 
 
 def claim(control: Control, network: str, sent: Fingerprints, delay: float = 0.0) -> KeyClaim:
@@ -36,14 +35,13 @@ def claim(control: Control, network: str, sent: Fingerprints, delay: float = 0.0
     """
     if not sent:
         return KeyClaim()
-    account = control.store.accounts.cached
-    if account and account.role is Role.CALLER:
-        return KeyClaim(is_compared=False)
 
+    keys = control.store.traffic.keys
+    record = keys.claim if reads_inputs(control) else keys.claim_unread
     try:
-        first = control.store.traffic.keys.claim(network, sent, delay)
-    except StateDenied:  # the account has hidden payloads
-        return KeyClaim(is_compared=False)
+        first = record(network, sent, delay)
+    except StateDenied:  # the account has changed since it was read
+        first = keys.claim_unread(network, sent, delay)
 
     claimed = KeyClaim(network, sent.keys() - first.keys())
     with released_on_error(control, claimed):
@@ -64,17 +62,21 @@ def released_on_error(control: Control, claimed: KeyClaim) -> Iterator[None]:
     except FlowError as error:
         if unsent := {*claimed.new} - {*error.accepted, *error.unconfirmed}:
             with suppress(FlowError):
-                control.store.traffic.keys.forget_inputs(claimed.network, unsent)
+                release(control, claimed.network, unsent)
         raise
 
 
-def uncompared(call_id: CallId) -> KeyConflict:
-    """Return the error for a repeat whose arguments neither its sender nor a worker can compare."""
-    return KeyConflict(
-        f"nothing was sent: the key belongs to call {call_id}, "
-        "and this account may not read its arguments to compare them",
-        remedy="if the arguments are the same, the work is accepted already; else use another key",
-    )
+def release(control: Control, network: str, ids: Collection[str]) -> None:
+    """Free the keys of calls that have never run."""
+    keys = control.store.traffic.keys
+    forget = keys.forget_inputs if reads_inputs(control) else keys.forget_unread
+    forget(network, ids)
+
+
+def reads_inputs(control: Control) -> bool:
+    """Return whether the account may read the recorded inputs of keys."""
+    account = control.store.accounts.cached
+    return not (account and (account.hides_payloads or account.role is Role.CALLER))
 
 
 def other_inputs(control: Control, first: Fingerprints, sent: Fingerprints) -> list[CallId]:

@@ -28,6 +28,7 @@ from flowctl.state.accounts.account_rules import RULES, payloads_of
 from flowctl.state.db.account_conditions import NOT_OF_DELETED
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import PROJECT_PATH
+from flowctl.state.db.traffic_tables import CALL_IS_UNRUN
 lazy from flowctl.state.accounts import account_triggers
 lazy from flowctl.state.db import account_payloads, copy_erasure
 
@@ -152,6 +153,7 @@ def _statements() -> str:
             _template("names"),
             _template("roles"),
             _template("payloads"),
+            _template("keys"),
             _template("checks"),
             _template("rollouts"),
             _template("history"),
@@ -180,6 +182,7 @@ def _fill_template(text: str, schema: str) -> str:
         "@mark": ROLE_MARK,
         "@tables": ",".join(RULES),
         "@not_of_deleted": NOT_OF_DELETED,
+        "@unrun": CALL_IS_UNRUN,
         "@rights": {
             role: sorted(rights | ({role} & (DAEMONS | LIMITED | {Role.APPLICATION})))
             for role, rights in RIGHTS.items()

@@ -25,11 +25,12 @@ class ListKeys(Repository):
     """The keys of lists."""
 
     @reading
-    def first_ids(self, network: str, uses: Sequence[KeyUse]) -> list[CallId]:
+    def first_ids(
+        self, network: str, uses: Sequence[KeyUse], *, reads_inputs: bool = True
+    ) -> list[CallId]:
         """Return the ID of the first call for each value.
 
-        Raises:
-            StateDenied: the answer depends on inputs that the account may not read.
+        Unless the account `reads_inputs`, a value keeps a call by position only in that position.
         """
         singles = [use for use in uses if use.position is None]
         lists = defaultdict[tuple[str, str], list[KeyUse]](list)
@@ -39,7 +40,7 @@ class ListKeys(Repository):
 
         ids = self._of_singles(network, singles)
         for items in lists.values():
-            ids |= self._of_list(network, items)
+            ids |= self._of_list(network, items, reads_inputs=reads_inputs)
         return [ids[use] for use in uses]
 
     def _of_singles(self, network: str, uses: Sequence[KeyUse]) -> dict[KeyUse, CallId]:
@@ -53,7 +54,9 @@ class ListKeys(Repository):
             for use in uses
         }
 
-    def _of_list(self, network: str, items: Sequence[KeyUse]) -> dict[KeyUse, CallId]:
+    def _of_list(
+        self, network: str, items: Sequence[KeyUse], *, reads_inputs: bool
+    ) -> dict[KeyUse, CallId]:
         ids = {item: item.item_id for item in items}
         earlier = dict(self._positions(network, items[0]))
         if not earlier:
@@ -61,7 +64,7 @@ class ListKeys(Repository):
 
         keys = ReusedKeys(self.database)
         latest = keys.present(network, list(earlier.values()))
-        inputs = keys.recorded_inputs(network, list(latest.values()))
+        inputs = keys.recorded_inputs(network, list(latest.values())) if reads_inputs else {}
         by_content = defaultdict[str, list[CallId]](list)
         for first in earlier.values():
             if given := inputs.get(latest[first]):

@@ -231,6 +231,18 @@ class ReusedKeys(Repository):
         return first
 
     @telemetry_writing
+    def claim_unread(self, network: str, inputs: Fingerprints, delay: float = 0.0) -> Fingerprints:
+        """Do the same as `claim` for an account that may not read inputs.
+
+        The first inputs are masked, and serve only for a comparison with the given ones.
+        """
+        due = micros(self.database.clock.now() + timedelta(seconds=delay))
+        texts = [given.text for given in inputs.values()]
+        query = "SELECT * FROM flowctl_claim_keys(%s, %s, %s, %s)"
+        rows = self.database.execute(query, (network, list(inputs), texts, due)).fetchall()
+        return {id_: Fingerprint.read(text) for id_, text in rows}
+
+    @telemetry_writing
     def note_inputs(self, network: str, inputs: Fingerprints, delay: float = 0.0) -> Fingerprints:
         """Do the same as `claim` for messages that were sent already."""
         rows = _entries(self.database, network, inputs, delay)
@@ -247,6 +259,11 @@ class ReusedKeys(Repository):
     def forget_inputs(self, network: str, ids: Iterable[str]) -> None:
         """Delete the recorded inputs of calls that have never run, and are sent again."""
         forget_inputs(self.database, network, ids)
+
+    @telemetry_writing
+    def forget_unread(self, network: str, ids: Iterable[str]) -> None:
+        """Do the same as `forget_inputs` for an account that may not read inputs."""
+        self.database.execute("SELECT flowctl_forget_keys(%s, %s)", (network, list(ids)))
 
 
 def next_id(call_id: CallId) -> CallId:

@@ -9,13 +9,13 @@ import pytest
 from msgspec import structs
 
 from flowctl import Flow, pipeline
-from flowctl.errors import KeyConflict, PublishFailed
+from flowctl.errors import KeyConflict, PublishFailed, StateDenied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.keyed_inputs import fingerprint_of
 from flowctl.model.calls.messages import Message, Payload, SendOptions
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.retention import Age
-from flowctl.model.ids import call_ids
+from flowctl.model.ids import CallId, call_ids
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
 from flowctl.services.queues import queues
@@ -260,26 +260,68 @@ def test_a_send_with_the_first_id_of_a_released_key_is_late(shop: Flow, status: 
     assert traffic.keys.sent_after_cancellation("shop", [first, later]) == [later]
 
 
-def test_accounts_that_read_no_inputs_send_with_keys(
-    shared_postgres: PostgresServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture(params=[Role.OPERATOR, Role.CALLER])
+def restricted(
+    request: pytest.FixtureRequest,
+    shared_postgres: PostgresServer,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> Iterator[tuple[Flow, Flow]]:
+    """The network for its owner, and for an account that may not read inputs."""
     monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path))
     migrate_home(tmp_path)
     (tmp_path / "shop.yaml").write_text(RECIPE)
     broker = f"embedded:///{tmp_path / 'queues.db'}"
-    with closing(Team(shared_postgres)) as team:
-        with Flow("shop", state=team.url(OWNER), broker=broker) as flow:
-            flow.apply(tmp_path / "shop.yaml")
-        team.add("key_hidden", Role.OPERATOR, hides_payloads=True)
-        team.add("key_caller", Role.CALLER, networks=("shop",), sockets=("shop/tasks.charge",))
-        for name in ("key_hidden", "key_caller"):
-            with Flow("shop", state=team.url(name), broker=broker) as flow:
-                queued = flow.tasks.charge.options(key=f"{name}-queued")
-                assert queued.send(18).id == queued.send(19).id  # a worker compares them
-                delayed = flow.tasks.charge.options(key=f"{name}-delayed", delay="1h")
-                first = delayed.send(18)
-                with pytest.raises(KeyConflict, match=f"{first.id}, and this account may not read"):
-                    delayed.send(19)
+    with (
+        closing(Team(shared_postgres)) as team,
+        Flow("shop", state=team.url(OWNER), broker=broker) as owner,
+    ):
+        owner.apply(tmp_path / "shop.yaml")
+        if request.param is Role.CALLER:
+            sockets = "shop/tasks.charge", "shop/tasks.narrow"
+            team.add("key_sender", Role.CALLER, networks=("shop",), sockets=sockets)
+        else:
+            team.add("key_sender", request.param, networks=("shop",), hides_payloads=True)
+        with Flow("shop", state=team.url("key_sender"), broker=broker) as flow:
+            yield owner, flow
 
-                listed = flow.tasks.charge.options(key=f"{name}-list", delay="1h")
-                assert listed.send_many([1, 2]) == listed.send_many([2, 1])[::-1]
+
+@pytest.mark.slow
+def test_accounts_that_read_no_inputs_send_with_keys(restricted: tuple[Flow, Flow]) -> None:
+    owner, flow = restricted
+    large = b"a" * 1_100_000
+    for key, value, delay in (("queued", 100, 0), ("delayed", 100, 3600), ("large", large, 0)):
+        charge = flow.tasks.charge.options(key=key, delay=delay)
+        first = charge.send(value)
+        assert charge.send(value) == first
+        for sender in (flow, owner):
+            with pytest.raises(KeyConflict, match=f"{first.id}, which has other arguments"):
+                sender.tasks.charge.options(key=key).send(value * 2)
+
+    first = owner.tasks.charge.options(key="theirs").send(100)
+    assert flow.tasks.charge.options(key="theirs").send(amount=100) == first
+    with pytest.raises(KeyConflict):
+        flow.tasks.charge.options(key="theirs").send(900)
+
+    listed = flow.tasks.charge.options(key="list", delay="1h")
+    assert listed.send_many([1, 2]) == listed.send_many([2, 1])[::-1]
+
+    # The key of a send that the queue has refused is free.
+    flow.tasks.narrow.send(1)
+    for amount in (100, 900):
+        with pytest.raises(PublishFailed):
+            flow.tasks.narrow.options(key="refused").send(amount)
+
+    keys = flow._session.control.store.traffic.keys
+    guess = {CallId(first.id): fingerprint_of(Payload(body=b"900"))}
+    assert keys.claim_unread("shop", guess)[first.id].text == "=? =? ~"
+    keys.forget_unread("shop", guess)
+    assert keys.claim_unread("shop", guess)
+    with pytest.raises(StateDenied):
+        keys.claim_unread("bank", guess)
+
+    if flow._session.control.store.accounts.cached.role is not Role.CALLER:
+        steps = pipeline(flow.tasks.charge, flow.tasks.refund)
+        assert steps.send(100, key="both") == steps.send(100, key="both")
+        with pytest.raises(KeyConflict, match="other arguments"):
+            steps.send(900, key="both")
