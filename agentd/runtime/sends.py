@@ -151,7 +151,10 @@ def _nonce(
     if not (parent_id and isinstance(request.task, Event)):
         return random_digits()
 
-    event = derived_id(parent_id, fields[0], fields[_ARGUMENTS])
+    from flowctl.portable.formats.fingerprints import fingerprint, with_checksums
+
+    body = with_checksums(fields[_ARGUMENTS].encode(), call.get("values") or "")
+    event = derived_id(parent_id, fields[0], fingerprint(body).digest)
     counts = call.setdefault("event_counts", {})
     counts[event] = counts.get(event, 0) + 1
     return derived_id(event, str(counts[event]))

@@ -91,13 +91,22 @@ def batch(contexts: list[Context], names: list[str]) -> None:
 @dataclass
 class Like:
     post: int
+    photo: bytes
 
 liked = app.event("liked", Like, by="post")
 
 @app.task(**OPTIONS)
 def like_twice(context: Context, post: int) -> None:
     for _ in range(2):
-        transaction.on_commit(partial(liked.send, Like(post)))
+        transaction.on_commit(partial(liked.send, Like(post, b"x" * 1_100_000)))
+    if context.attempt == 1:
+        raise ConnectionError
+
+@app.task(**OPTIONS)
+def stamp(context: Context) -> None:
+    for options in ({"key": "now"}, {"key": "later", "delay": "1h"}):
+        transaction.on_commit(partial(index.options(**options).send, f"at {context.attempt}"))
+    index.options(key="returned").send(f"at {context.attempt}")
     if context.attempt == 1:
         raise ConnectionError
 
@@ -156,7 +165,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def cluster(request: pytest.FixtureRequest, project: Path) -> Cluster:
-    made = start_cluster(request, slots=15)
+    made = start_cluster(request, slots=16)
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(project)
         made.flowctl("apply", "blog:app", "--wait")
@@ -216,6 +225,15 @@ def test_a_retry_does_not_double_committed_events(cluster: Cluster) -> None:
     with cluster.control() as control:
         sockets = [call.socket for call in control.store.traffic.calls.run(call_id)]
     assert sockets.count("events.liked") == 2
+
+
+def test_a_retry_repeats_its_keys_with_other_arguments(cluster: Cluster) -> None:
+    call_id = cluster.flowctl("-q", "send", "blog/tasks.stamp", "null").strip()
+    cluster.flowctl("result", call_id, "--wait")
+
+    with cluster.control() as control:
+        run = control.store.traffic.calls.run(call_id)
+    assert [call.failure for call in run if call.parent] == [None] * 3
 
 
 def test_committed_sends_survive_a_killed_worker(cluster: Cluster, tmp_path: Path) -> None:
