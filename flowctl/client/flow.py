@@ -263,9 +263,8 @@ class Flow:
         """Cancel the runs with these tags that have not ended, as `flowctl cancel --tag` does.
 
         Raises:
-            NotFound: no run has them.
-            Refused: all have ended; or a run also has other values of a tag, and neither
-                `only_tagged` nor `force` is set; or other steps would end with the tagged calls.
+            Refused: a run also has other values of a tag, and neither `only_tagged` nor `force` is
+                set; or other steps would end with the tagged calls.
         """
         control = self._session.control
         return tagged_cancellations.cancel(

@@ -10,7 +10,7 @@ from typing import Annotated
 
 import typer
 
-from flowctl.base.text.formatting import plural
+from flowctl.base.text.formatting import plural, printable
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_call
 from flowctl.cli.frame.lazy import command_app
@@ -81,19 +81,26 @@ def cancel(
 def _cancel_tagged(
     session: Session, control: Control, tags: Selector, *, only_tagged: bool, yes: bool
 ) -> None:
-    runs = tagged_cancellations.runs_to_request(control, tags)
+    runs = tagged_cancellations.open_runs(control, tags)
     _confirm(session, control, runs, only_tagged=only_tagged, yes=yes)
 
     # Before the request is stored, which a refusal must not leave behind.
     tagged = tagged_cancellations.request_tagged(control, runs) if only_tagged else []
     # Not forced: the user has confirmed the other work only of the runs on record.
     with tag_requests.stored(control, TagAction.CANCEL, tags, force=False):
-        if not only_tagged:
+        if runs and not only_tagged:
             _cancel_named(session, control, [f"run/{run.id}" for run in runs], whole=True)
             return
-        silent = cancellations.await_workers(control, tagged)
+        silent = tagged_cancellations.await_workers(control, tagged)
         for cancelled in run_cancellations.run_outcomes(control, tagged, silent):
             _report(session, control, cancelled, silent)
+
+    if not tagged:
+        print_message(
+            session.flags,
+            f'no open work on record has the tag "{printable(" ".join(tags))}"; '
+            "if a call of a run that was sent until now gets it, that call will not start",
+        )
 
 
 def _cancel_named(session: Session, control: Control, names: list[str], *, whole: bool) -> None:

@@ -13,7 +13,7 @@ from flowctl.model.calls.tags import Selector
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import new_id
 from flowctl.services.control import Control
-from flowctl.services.object_names import scope
+from flowctl.services.object_names import present_scope, scope
 lazy from flowctl.services import change_log
 lazy from flowctl.services.records import send_warnings
 
@@ -33,12 +33,13 @@ def store(
 
     Raises:
         InvalidInput: the selector is too vague.
+        NotFound: the selected network does not exist.
         Denied: the user may not send.
         Refused: another person has a lock, which daemons would ignore.
     """
     check_selector(action, selector)
     flows = control.store.flows
-    selected = scope(control)
+    selected = scope(control) and present_scope(control)
     networks = [selected] if selected else [network.name for network in flows.networks()]
     control.may_write(Right.SEND if action is TagAction.CANCEL else Right.READ, *networks)
 

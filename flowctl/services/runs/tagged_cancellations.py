@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import NotFound, Refused, StateDenied
-from flowctl.model.calls.call_queries import CallFilter, Cancelled
+from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.calls.pointers import read_pointer
@@ -27,7 +27,7 @@ from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 lazy from flowctl.planning import tagged_calls
 lazy from flowctl.services.calls import calls, cancellations, confirmations, failed_calls
-lazy from flowctl.services.records import call_descent, call_selectors, send_warnings, tags
+lazy from flowctl.services.records import call_descent, send_warnings, tags
 lazy from flowctl.services.runs import (
     later_steps,
     queued_item_tags,
@@ -40,10 +40,6 @@ lazy from flowctl.services.runs import (
 log = logging.getLogger("flowctl")
 
 _NOTHING_CANCELLED = "nothing was cancelled: "
-
-
-class NothingToCancel(Refused):
-    """All work with the tags has ended."""
 
 
 class OpenRun(Struct, frozen=True, kw_only=True):
@@ -72,12 +68,13 @@ def cancel(
 ) -> list[Cancelled]:
     """Cancel the `open_runs` of a selector, or only their tagged calls, and return the outcomes.
 
+    The request is stored even if no run is open, because a call may get the tags later.
+
     Raises:
-        NotFound: see `runs_to_request`.
         Refused: a run also contains other work, and neither option is set.
     """
     is_forced = force and not only_tagged
-    runs = runs_to_request(control, selector)
+    runs = open_runs(control, selector)
     if (others := other_work(runs)) and not (only_tagged or force):
         remedy = "set `force` to cancel the whole runs"
         if can_spare(control, runs):
@@ -91,7 +88,7 @@ def cancel(
     with tag_requests.stored(control, TagAction.CANCEL, selector, force=is_forced):
         if not only_tagged:
             requested = [cancellations.request_run(control, run.id) for run in runs]
-    silent = cancellations.await_workers(control, requested)
+    silent = await_workers(control, requested)
     return run_cancellations.run_outcomes(control, requested, silent)
 
 
@@ -103,17 +100,13 @@ def cancel_own_work(
     Raises:
         Refused: other work of a run would end too. The calls of the other runs are cancelled.
     """
-    runs: list[OpenRun] = []
     # First, so that the result has the runs that a worker then ends by the request.
-    with suppress(NotFound, NothingToCancel):
-        runs = open_runs(control, selector)
+    runs = open_runs(control, selector)
     spared = {} if force else _with_other_work(control, runs)
 
     with tag_requests.stored(control, TagAction.CANCEL, selector, force=force, spared=spared):
         requested, refusals = _request_each(control, runs, spared, force=force)
-        silent = cancellations.await_workers(control, requested) if requested else ()
-        if not requested:  # a step may get the tags at any moment
-            confirmations.await_network(control, scope(control), cancellations.CONFIRM_TIMEOUT)
+        silent = await_workers(control, requested)
         outcomes = _in_time(control, run_cancellations.run_outcomes(control, requested, silent))
         if refusals:
             message = first_of([refusal.message for refusal in refusals])
@@ -190,19 +183,14 @@ def _continuing(run: OpenRun, refusal: Refused) -> Refused:
     return Refused(f"run {run.id} continues: {reason}", remedy=refusal.remedy)
 
 
-def runs_to_request(control: Control, selector: Selector) -> list[OpenRun]:
-    """Return the `open_runs`; if there is none, the error names tasks that may get the tags."""
-    try:
-        return open_runs(control, selector)
-    except (NotFound, NothingToCancel) as error:
-        if sockets := queued_item_tags.tagging_sockets(control, selector):
-            tasks = first_of(sorted(socket.name for socket in sockets))
-            advice = (
-                f"calls of {tasks} that get the tag later are not cancelled: cancel again then,"
-                " or use `App.cancel_runs`, which also applies to such calls"
-            )
-            error.remedy = "; ".join(filter(None, [error.remedy, advice]))
-        raise
+def await_workers(control: Control, requested: Sequence[Cancelled]) -> tuple[str, ...]:
+    """Wait until the workers know a stored request; return those that did not confirm its runs."""
+    if requested:
+        return cancellations.await_workers(control, requested)
+
+    # A step may get the tags at any moment.
+    confirmations.await_network(control, scope(control), cancellations.CONFIRM_TIMEOUT)
+    return ()
 
 
 def _in_time(control: Control, outcomes: Sequence[Cancelled]) -> list[Cancelled]:
@@ -283,18 +271,11 @@ def open_runs(control: Control, selector: Selector) -> list[OpenRun]:
 
     Raises:
         InvalidInput: the selector is empty.
-        NotFound: no run matches.
-        Refused: all matching runs have ended.
     """
     control.refuse_readonly()
     check_selector(TagAction.CANCEL, selector)
     queued_item_tags.record(control, selector)
-    run_ids = call_selectors.run_ids(control, CallFilter(tags=selector), tags.ALL)
-    if not (runs := _open_among(control, selector, run_ids)):
-        raise NothingToCancel(
-            f"nothing to cancel: {plural(len(run_ids), 'run')} with this tag ended already"
-        )
-    return runs
+    return _open_among(control, selector, tags.runs(control, selector, tags.ALL))
 
 
 def _open_among(control: Control, selector: Selector, run_ids: Sequence[RunId]) -> list[OpenRun]:
@@ -390,14 +371,11 @@ def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]
     If the first call of a run is tagged, the whole run is cancelled.
 
     Raises:
-        Refused: all have ended, or `refuse_tagged` applies.
+        Refused: `refuse_tagged` applies.
     """
     refuse_tagged(control, runs)
     requested = [_request_tagged_of(control, run, runs) for run in runs]
-    effective = [outcome for outcome in requested if _has_effect(outcome)]
-    if not effective:
-        raise Refused("nothing to cancel: the calls with this tag ended already")
-    return effective
+    return [outcome for outcome in requested if _has_effect(outcome)]
 
 
 def _request_tagged_of(control: Control, run: OpenRun, all_runs: Sequence[OpenRun]) -> Cancelled:

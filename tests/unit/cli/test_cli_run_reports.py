@@ -1,6 +1,7 @@
 """What `show run` and `wait` report about runs that are large, have failed or are stuck."""
 
 import re
+from datetime import datetime
 
 import pytest
 
@@ -256,20 +257,20 @@ def test_a_retried_call_has_all_its_automatic_retries_again(flow: LocalFlow, way
     assert run_states.read(control, handle.id).status == "failed"
 
 
-def untagged_reminder() -> Outgoing:
-    message = Message.first(CallId(new_id()), Value(b'"ana"'))
+def untagged_reminder(sent_at: datetime) -> Outgoing:
+    message = Message.first(CallId(new_id()), Value(b'"ana"'), sent_at=sent_at)
     return Outgoing(queue=QueueName(f"{bank.name}.tasks.remind"), message=message)
 
 
-def test_a_cancellation_by_a_tag_warns_of_calls_that_have_no_tags_yet(flow: LocalFlow) -> None:
+def test_a_cancellation_by_a_tag_stops_calls_that_have_no_tags_yet(flow: LocalFlow) -> None:
     flow.load(bank)
-    words = ["cancel", "--tag", "customer=ana", "-y"]
-    remind.options(delay="1m").send("ana")
-    assert "waiting calls" not in run_command(flow._control, words)[1]
-    flow.advance("2m")
-    remind_later.send("ana")
-    assert "waiting calls" not in run_command(flow._control, words)[1]
-    flow.advance("2h")
     flow.pause()
-    flow._control.broker.publish([untagged_reminder()])
-    assert "waiting calls of tasks.remind are not cancelled" in run_command(flow._control, words)[1]
+    queued = untagged_reminder(flow._control.clock.now())
+    flow._control.broker.publish([queued])
+    other = remind.send("bob")
+
+    code, text = run_command(flow._control, ["cancel", "--tag", "customer=ana"])
+    flow.resume()
+
+    assert (code, "that call will not start" in text) == (0, True)
+    assert (remind.handle(queued.message.id).status, other.status) == ("cancelled", "finished")

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from enum import Enum
 from typing import Any
 from uuid import UUID
@@ -350,29 +351,24 @@ def test_a_refused_run_continues_and_is_not_erased(flow: LocalFlow) -> None:
 
 @on_sqlite
 @pytest.mark.usefixtures("as_caller")
-def test_a_cancellation_that_fails_stores_nothing(flow: LocalFlow) -> None:
+def test_a_cancellation_is_stored_unless_it_is_declined(flow: LocalFlow) -> None:
     control = flow._control
-    words = ["cancel", "--tag", f"tenant={GONE}"]
-    assert run_command(control, words)[0] == 4
-    with pytest.raises(NotFound):
-        tagged_cancellations.cancel(control, (f"tenant={GONE}",))
-
-    for tenant in (GONE, "b", "other"):
-        notify.options(delay="1h").send(tenant)
-    code, text = run_command(control, [*words, "-y"])
-    assert (code, "that get the tag later are not cancelled" in text) == (4, True)
-    with pytest.raises(NotFound) as raised:
-        tagged_cancellations.cancel(control, (f"tenant={GONE}",))
-    assert "App.cancel_runs" in raised.value.remedy
-
     for _ in range(2):
         charge.options(tags={"tenant": "b"}, delay="1h").send("b")
     assert "not confirmed" in run_command(control, ["cancel", "--tag", "tenant=b"], decline)[1]
     assert control.store.traffic.tag_requests.rules("tenants") == []
 
-    # With a run on record, the request also applies to the call whose tags are unknown.
+    mistyped = replace(control, settings=replace(control.settings, network="tenant"))
+    with pytest.raises(NotFound):
+        tagged_cancellations.cancel(mistyped, ("tenant=b",))
+
+    # The tags of these calls are not on record.
+    for tenant in (GONE, "b", "c", "d", "other"):
+        notify.options(delay="1h").send(tenant)
+    assert run_command(control, ["cancel", "--tag", f"tenant={GONE}"])[0] == 0
+    assert run_command(control, ["cancel", "--tag", "tenant=c", "--only-tagged"])[0] == 0
+    assert tagged_cancellations.cancel(control, ("tenant=d",)) == []
     assert run_command(control, ["cancel", "--tag", "tenant=b", "-y"])[0] == 0
-    assert app.cancel_runs(TAG) == []
     end_delays(flow)
     assert DONE == ["other"]
 
