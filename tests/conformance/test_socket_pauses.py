@@ -126,6 +126,23 @@ def test_an_added_processor_is_held_with_its_app(control: Control, verb: str, st
     assert held(control) == {}
 
 
+@pytest.mark.parametrize(("verb", "status"), [("pause", "paused"), ("stop", "stopped")])
+def test_an_app_is_held_until_its_last_processor_runs(
+    control: Control, verb: str, status: str
+) -> None:
+    hold_app(control, verb)
+    operations.find("start", "processor").run(control, "other", "")
+    planned = apply(control, further=REPORTS)
+    assert held(control) == dict.fromkeys(("tasks", "reports"), status)
+    assert f"reports begins {status}: flowctl start shop/reports" in planned.warnings
+
+    apply(control)
+    operations.find("start", "processor").run(control, "tasks", "")
+    operations.find(verb, "processor").run(control, "other", "")
+    apply(control, further=REPORTS)
+    assert held(control) == {"other": status}
+
+
 def test_a_processor_that_returns_is_paused_with_its_app(control: Control) -> None:
     apply(control, further=REPORTS)
     apply(control)

@@ -1,8 +1,9 @@
 """What a change of a network must not start, because an operator has paused or stopped it.
 
-A network counts as paused or stopped while none of its processors runs, whichever commands have
-led to that. `requests` are always the requested statuses before the change, without the processors
-that are disabled or being removed.
+A network counts as paused or stopped while none of its processors runs, and after a request for the
+whole network while any processor still follows it. `requests` are always the requested statuses
+before the change, without the processors that are disabled or being removed. `of_network` are the
+statuses that were requested for the whole network.
 """
 
 from collections import defaultdict
@@ -28,7 +29,9 @@ def starting_processors(changes: Changes) -> list[str]:
     ]
 
 
-def held_processors(requests: Requests, changes: Changes) -> dict[str, Desired]:
+def held_processors(
+    requests: Requests, of_network: Collection[Desired], changes: Changes
+) -> dict[str, Desired]:
     """Return those of the `starting_processors` that begin paused or stopped.
 
     That is all in a network that is, and else those that get tasks only from such processors.
@@ -37,8 +40,9 @@ def held_processors(requests: Requests, changes: Changes) -> dict[str, Desired]:
     for old, new in (_namesakes(changes) | moves(changes)).items():
         origins[_processor(new)].add(requests.get(_processor(old), Desired.RUNNING))
 
-    of_network = _common(set(requests.values()))
-    held = {name: _common(origins[name]) or of_network for name in starting_processors(changes)}
+    statuses = set(requests.values())
+    default = _common(statuses) or _common(statuses.intersection(of_network))
+    held = {name: _common(origins[name]) or default for name in starting_processors(changes)}
     return {name: desired for name, desired in held.items() if desired}
 
 
@@ -50,13 +54,18 @@ def new_socket_names(changes: Changes, target: NetworkSpec) -> dict[str, str]:
 
 
 def paused_successors(
-    requests: Requests, paused: Collection[str], changes: Changes, target: NetworkSpec
+    requests: Requests,
+    held: Requests,
+    paused: Collection[str],
+    changes: Changes,
+    target: NetworkSpec,
 ) -> set[str]:
     """Return the new names of the `paused` sockets, and of those whose pause would else end.
 
-    The latter move from a paused or stopped processor to one that runs.
+    The latter move from a paused or stopped processor to one that runs. `held` are the
+    `held_processors`.
     """
-    after = {**requests, **held_processors(requests, changes)}
+    after = {**requests, **held}
     return {
         new
         for old, new in new_socket_names(changes, target).items()

@@ -69,7 +69,8 @@ def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) 
         for processor in processors
         if processor.spec.enabled and processor.requested_status is not Desired.REMOVED
     }
-    for name, desired in kept_pauses.held_processors(requests, changes).items():
+    held = kept_pauses.held_processors(requests, control.store.flows.requests_of(network), changes)
+    for name, desired in held.items():
         yield f"{name} begins {desired}: flowctl start {address_of(network, name)}"
 
     paused = {
@@ -77,7 +78,7 @@ def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) 
         for processor in processors
         for socket in map(SocketName, processor.paused_sockets)
     }
-    successors = kept_pauses.paused_successors(requests, paused, changes, target)
+    successors = kept_pauses.paused_successors(requests, held, paused, changes, target)
     moved = kept_pauses.new_socket_names(changes, target).keys()
     removed = {change.name for change in changes.of("socket", "remove")}
 

@@ -70,7 +70,7 @@ def request(control: Control, network: str, verb: str) -> Requested:
         network,
         "start" if verb == "resume" else verb,
         f"flowctl {verb} network {network}",
-        lambda: [flows.request(network, name, desired) for name in names],
+        lambda: flows.request_all(network, names, desired),
         changes=names,
     )
     return Requested(changed, left)

@@ -98,6 +98,11 @@ _IS_PAUSE = (
     " AND EXISTS (SELECT 1 FROM socket WHERE 'paused/' || socket.id = counter.name)"
 )
 """Whether a counter is the pause of a socket that the account sees."""
+_IS_NETWORK_PAUSE = (
+    "split_part(name, '/', 1) IN ('network-paused', 'network-stopped')"
+    " AND EXISTS (SELECT 1 FROM network WHERE network.id = split_part(counter.name, '/', 2))"
+)
+"""Whether a counter is the pause or stop of a network that the account sees."""
 _IS_SEND = (
     "split_part(name, '/', 1) IN ('sends', 'catch') AND (SELECT array_agg(id::text) FROM socket)"
     " @> ARRAY[split_part(name, '/', 2), split_part(name, '/', 3)]"
@@ -106,15 +111,16 @@ _IS_SEND = (
 _IS_MARK = f"starts_with(name, 'production/') AND ({in_networks('substr(name, 12)')})"
 """Whether a counter marks a network of the account as production (`db/environments.py`)."""
 _MAY_MARK = f"{_IS_MARK} AND flowctl_may('develop') AND {NETWORKS} IS NULL"
-_MAY_ADD_COUNTER = f"flowctl_may('scheduler') OR {_IS_PAUSE} OR {_MAY_MARK}"
+_MAY_ADD_COUNTER = f"flowctl_may('scheduler') OR {_IS_PAUSE} OR {_IS_NETWORK_PAUSE} OR {_MAY_MARK}"
 _MAY_DELETE_COUNTER = (
     f"flowctl_may('scheduler') OR {_IS_PAUSE} AND flowctl_may('operate') OR {_MAY_MARK}"
+    f" OR {_IS_NETWORK_PAUSE}"
 )
 COUNTER = Declaration(
     table=tables.CounterRow,
     network=Indirect("The names of some counters contain networks, sockets or processors."),
     rights=Rights(
-        rows=f"{_MAY_COUNT} OR {_IS_SEND} OR {_IS_PAUSE} OR {_IS_MARK}",
+        rows=f"{_MAY_COUNT} OR {_IS_SEND} OR {_IS_PAUSE} OR {_IS_NETWORK_PAUSE} OR {_IS_MARK}",
         writes={
             "read": "UPDATE (value)",
             "operate": "INSERT, DELETE",
@@ -125,7 +131,7 @@ COUNTER = Declaration(
         callers=Callers(),
     ),
     scope=Unfiltered("Counters are matched with visible sockets and processors."),
-    renaming=Kept("Pauses and sends have the IDs of sockets; the scheduler maintains the totals."),
+    renaming=Kept("Pauses and sends are named by IDs; the scheduler maintains the totals."),
     deletion=Kept("`undo` returns a socket with its ID; the scheduler maintains the totals."),
     retention=_HAS_NO_AGE,
     backup=ByCode("backup/restoring.py", "The revision and the readers of events continue."),

@@ -52,6 +52,7 @@ from flowctl.state.db.tables import (
     SocketRow,
 )
 from flowctl.state.db.traffic_tables import JournalRow
+from flowctl.state.networks import network_pauses
 from flowctl.state.networks.locks import remove_lock
 from flowctl.state.networks.project_files import ProjectFiles
 from flowctl.state.networks.queue_traits import keep_hidden
@@ -208,6 +209,9 @@ def request_processor(database: Database, network: str, name: str, desired: Desi
 
     If it stands for a network, its copies with the same requested status follow.
     """
+    if desired in (Desired.PAUSED, Desired.STOPPED):
+        network_pauses.forget_ended(database, network)
+
     for copy in _copies_with_same_status(database, network, name):
         request_processor(database, network, copy, desired)
 

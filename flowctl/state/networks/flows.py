@@ -48,6 +48,7 @@ from flowctl.state.db.rows import (
     write_stamp,
 )
 from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow, SocketRow, TaskRow
+from flowctl.state.networks import network_pauses
 lazy from flowctl.planning import health
 lazy from flowctl.recipe.changes import canary_changes, diff
 lazy from flowctl.state.accounts.accounts import Accounts
@@ -427,6 +428,19 @@ class Flows(Repository):
             socket_pauses.write_pause(self.database, present.network, present.name, paused=paused)
             bump_revision(self.database, present.network)
         return structs.replace(present, paused=paused)
+
+    @writing
+    def request_all(self, network: str, names: Sequence[str], desired: Desired) -> list[Processor]:
+        """Do the same as `request` for the processors to which a request for a network applies."""
+        processors = [self.request(network, name, desired) for name in names]
+        if desired is not Desired.RUNNING:
+            network_pauses.write_request(self.database, processors[0].network, desired)
+        return processors
+
+    @reading
+    def requests_of(self, network: str) -> set[Desired]:
+        """Return the statuses that `request_all` has noted (`network_pauses.py`)."""
+        return set(network_pauses.read_requests(self.database, network))
 
     def _change(self, present: Processor, action: str, **values: Any) -> Processor:
         """Write columns of a processor, and the event of this change."""

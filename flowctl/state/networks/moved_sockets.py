@@ -30,6 +30,7 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, delete, exactly, insert_many, select, update
 from flowctl.state.db.tables import SocketIdentityRow, SocketRow
 from flowctl.state.db.traffic_tables import CallRow, FireRow, ScheduleRow, SlotRow, StreamValueRow
+from flowctl.state.networks import network_pauses
 from flowctl.state.networks.apply_changes import carry_out
 from flowctl.state.networks.schedule_deletion import delete_schedules
 lazy from flowctl.state.accounts.accounts import Accounts
@@ -61,8 +62,9 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     removes = changes.of("socket", "remove")
     paused = socket_pauses.paused_names(database, network) if removes else set()
     may_start_calls = removes or kept_pauses.starting_processors(changes)
-    requests = socket_pauses.processor_requests(database, network) if may_start_calls else {}
-    held = kept_pauses.held_processors(requests, changes)
+    requests = network_pauses.processor_requests(database, network) if may_start_calls else {}
+    of_network = network_pauses.read_requests(database, network) if requests else {}
+    held = kept_pauses.held_processors(requests, of_network, changes)
 
     for change in first:
         carry_out(database, network, change, held)
@@ -76,7 +78,8 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
         target = flow_queries.spec(database, network)
         _record_others(database, changes, moved, target)
         still_paused = {moved[name] for name in paused if name in moved}
-        for name in kept_pauses.paused_successors(requests, paused, changes, target) - still_paused:
+        successors = kept_pauses.paused_successors(requests, held, paused, changes, target)
+        for name in successors - still_paused:
             socket_pauses.write_pause(database, network, name, paused=True)
     name_changes.confirm_names(database, network)
 

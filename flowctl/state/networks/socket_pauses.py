@@ -7,11 +7,10 @@ as long as that ID: through changes, renamings and moves, and through a deletion
 from peewee import SQL, NodeList, fn
 
 from flowctl.model.addresses import SocketName
-from flowctl.model.states import Desired
 from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import delete, exactly, record, select
-from flowctl.state.db.tables import CounterRow, ProcessorRow, SocketRow
+from flowctl.state.db.tables import CounterRow, SocketRow
 from flowctl.state.networks.socket_reader import PAUSE_PREFIX
 
 
@@ -33,20 +32,6 @@ def paused_names(database: Database, network: str) -> set[SocketName]:
     """Return the paused sockets of a network, as `processor.socket`."""
     rows = select(database, [SocketRow.name, IS_PAUSED], SocketRow.network == network)
     return {name for name, is_paused in rows if is_paused}
-
-
-def processor_requests(database: Database, network: str) -> dict[str, Desired]:
-    """Return the `requests` of `recipe/changes/kept_pauses.py`."""
-    row = ProcessorRow
-    inside = row.network == network
-    statuses = select(database, [row.name, row.requested_status], inside)
-    requests = {name: status for name, status in statuses if status is not Desired.REMOVED}
-
-    if Desired.STOPPED in requests.values():
-        stopped = select(database, [row.spec], inside, row.requested_status == Desired.STOPPED)
-        disabled = {spec.name for (spec,) in stopped if not spec.enabled}
-        return {name: status for name, status in requests.items() if name not in disabled}
-    return requests
 
 
 def write_pause(database: Database, network: str, socket: str, *, paused: bool) -> None:
