@@ -8,7 +8,7 @@ passes an argument. With `def read(key="")`, it may mean either, and is refused.
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from flowctl.client.values import payload
+from flowctl.client.values import given_payload, payload
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import Payload
 from flowctl.model.networks.flow import Argument, Socket
@@ -55,7 +55,7 @@ def divide(
         else:
             options[name] = value
     if not named:
-        return [payload(None if given.value is OMITTED else given.value)], options
+        return [payload(None) if given.value is OMITTED else given_payload(given.value)], options
     arguments = _with_positional(socket, given.value, named)
     return [payload(value, argument=name) for name, value in arguments.items()], options
 

@@ -13,7 +13,7 @@ from flowctl.client.patterns import Pattern, PatternPart, bind_socket
 from flowctl.client.session import ClientSession
 from flowctl.client.streams import handles
 from flowctl.client.threads import in_thread
-from flowctl.client.values import INSTANT, Duration, as_given, payload, timeout_seconds
+from flowctl.client.values import INSTANT, Duration, as_given, given_payload, timeout_seconds
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import socket_name, split_name
 from flowctl.model.calls.messages import Payload, SendOptions
@@ -270,7 +270,7 @@ class Socket(PatternPart):
         Raises:
             InvalidInput: JSON cannot carry one of them; none was sent.
         """
-        payloads = [payload(value) for value in as_given(values)]
+        payloads = [given_payload(value) for value in as_given(values)]
         if not payloads:
             return []
         with sending(count=len(payloads)):
@@ -305,7 +305,7 @@ class Socket(PatternPart):
         def submit(batch: Sequence[object]) -> list[Handle]:
             record = self._find()
             pending_calls = self._session.requester.send_each(
-                record, [payload(value) for value in batch], self._options()
+                record, [given_payload(value) for value in batch], self._options()
             )
             return [Handle(self._session, pending, record) for pending in pending_calls]
 

@@ -16,8 +16,8 @@ from typing import Any, overload
 
 from flowctl.errors import InvalidInput, Malformed
 from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import ObjectPayload, Payload, SendOptions
-from flowctl.model.calls.values import BYTES, JSON, Value
+from flowctl.model.calls.messages import GivenNone, ObjectPayload, Payload, SendOptions
+from flowctl.model.calls.values import BYTES, JSON, NULL, Value
 from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.masked_originals import with_originals
@@ -66,6 +66,11 @@ def payload(value: object, argument: str = "") -> Payload:
         InvalidInput: the value cannot be converted to JSON.
     """
     return _payload(with_marks(value), argument)
+
+
+def given_payload(value: object) -> Payload:
+    """Return the same as `payload` for a value that a caller has written, even if it is None."""
+    return GivenNone(NULL.body) if value is None else payload(value)
 
 
 def json_payload(value: object) -> Payload:

@@ -146,3 +146,12 @@ def test_a_call_that_lacks_an_argument_is_refused_unless_a_join_has_a_rule(shop:
 def test_none_is_a_positional_argument(shop: Flow) -> None:
     shop.p.pair.send(None, right=1)
     assert sent(shop, "pair") == {"left": None, "right": 1}
+
+
+def test_a_written_none_is_a_value_and_an_omitted_one_is_not(shop: Flow) -> None:
+    shop.p.lookup.send(None)
+    shop.p.lookup.send_many([None])
+    shop.p.lookup.send()
+
+    messages = shop._session.control.broker.peek("shop.p.lookup")
+    assert [message.passes_none for message in messages] == [True, True, False]
