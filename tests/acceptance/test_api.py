@@ -50,7 +50,7 @@ def shop(cluster: Cluster) -> Iterator[Stage]:
     with stage(cluster, "shop") as net:
         price = net.code_processor(CODE, *SOCKETS, concurrency=2)
         price["sockets"]["counted"] = {"task": "echo", "schema": {"type": "integer"}}
-        price["sockets"]["named"] = {"arguments": {"a": {"schema": {"minimum": 1}}}}
+        price["sockets"]["named"] = {"join": "zip", "arguments": {"a": {"schema": {"minimum": 1}}}}
         net.apply({"price": price})
         yield net
 
@@ -294,7 +294,8 @@ def test_requests_follow_the_sockets_within_a_second(api: Api, cluster: Cluster)
 
         def apply(sockets: dict[str, str], status: int) -> None:
             """Change the sockets, and send requests until one is answered with the new status."""
-            cluster.flowctl("apply", str(net.write({"price": price | {"sockets": sockets}})), "-y")
+            recipe = net.write({"price": price | {"sockets": sockets}})
+            cluster.flowctl("apply", str(recipe), "-y", "--force")  # the requests leave calls
             applied = begun = monotonic()
             while (
                 api("POST", at("step", "fresh"), key, json=1, headers=LATER).status_code != status

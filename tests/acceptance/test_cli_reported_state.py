@@ -91,7 +91,7 @@ def finished_call(live: Command) -> str:
 @pytest.mark.parametrize("network", ["shop", "desk"])
 def test_apply_waits_until_a_running_worker_uses_a_new_plug(live: Command, network: str) -> None:
     """Else the results of the next calls would not be sent on."""
-    live.ok("apply", "-", "--wait", "-y", stdin=RECIPE)
+    live.ok("apply", "-", "--wait", "-y", "--force", stdin=RECIPE)  # removes a plug with a message
     (worker,) = live.ok("ls", "workers", "-n", "shop", "-o", "json").json["items"]
     if network == "shop":
         recipe = f"{RECIPE}plugs: [words.shout -> off.take]"
