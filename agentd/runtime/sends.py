@@ -18,7 +18,7 @@ from contextlib import nullcontext
 from typing import Any, NoReturn
 
 from flowctl.portable.tasks import sending
-from flowctl.portable.tasks.list_keys import item_key
+from flowctl.portable.tasks.list_keys import item_key, split_item_key
 
 from .commit_hooks import is_after_commit
 from .origins import is_left_behind, may_act_for_running_call
@@ -36,8 +36,9 @@ MOST_BYTES = 64 << 20
 LARGEST = 16 << 20
 """Maximum bytes of one message."""
 _SENDS_PER_COMMIT = 1000
+_KEY = 1
 _ARGUMENTS = 3
-"""Their place among the fields of a send."""
+"""Their places among the fields of a send."""
 _READS = (
     "result",
     "status",
@@ -89,7 +90,16 @@ def send_at_once(call: dict[str, Any], parent_id: str, sends: list[tuple[Any, ..
 
 
 def _parts_to_commit(sends: list[tuple[Any, ...]]) -> Iterator[list[tuple[Any, ...]]]:
-    """Divide sends into parts that each fit into a frame and a short transaction."""
+    """Divide sends into parts that each fit into a frame and a short transaction.
+
+    A list with a key is one part, since only the whole list shows which earlier values it lacks.
+    """
+    if sends and split_item_key(sends[0][_KEY]):
+        if sum(len(send[_ARGUMENTS]) for send in sends[:-1]) >= LARGEST:
+            raise _Refusal(f"a list with a key has more than {LARGEST >> 20} MiB")
+        yield sends
+        return
+
     part: list[tuple[Any, ...]] = []
     size = 0
     for send in sends:
@@ -216,16 +226,20 @@ class Sends(sending.Dispatcher):
     def send(self, request: sending.Request) -> SentCall:
         """Add a message to the outcome of the running call, or send it at once."""
         if (call := self.own_call()) is None:
-            return self._send_between_calls(request)
+            return self._send_between_calls([request])[0]
         if is_left_behind() and not own_call():
-            return self._send_beside(call, request)
+            return self._send_beside(call, [request])[0]
         if is_after_commit.get():
             return self._send_committed(call, [request])[0]
         return self._collect(call, request)
 
     def send_many(self, requests: Sequence[sending.Request]) -> list[Any]:
         """Do the same as `send` for each; those that leave at once share transactions."""
-        if is_after_commit.get() and (call := self.own_call()) is not None:
+        if (call := self.own_call()) is None:
+            return self._send_between_calls(sending.as_list(requests))
+        if is_left_behind() and not own_call():
+            return self._send_beside(call, sending.as_list(requests))
+        if is_after_commit.get():
             return self._send_committed(call, sending.as_list(requests))
         return super().send_many(requests)
 
@@ -276,31 +290,36 @@ class Sends(sending.Dispatcher):
                 refusal,
             )
 
+        if first.items:  # they have been counted once
+            requests = sending.as_list(requests)
         return [self._collect(call, request) for request in requests]
 
-    def _send_beside(self, call: dict[str, Any], request: sending.Request) -> SentCall:
-        """Start a run for what an earlier call has left behind; the running call may fail."""
+    def _send_beside(
+        self, call: dict[str, Any], requests: Sequence[sending.Request]
+    ) -> list[SentCall]:
+        """Start runs for what an earlier call has left behind; the running call may fail."""
         with nullcontext() if call["wire"].has_reader else self.requesting:
             if self.own_call() is not call:
-                _refuse_outside_call(request)
-            return self._start_run(call["wire"], request)
+                _refuse_outside_call(requests[0])
+            return self._start_runs(call["wire"], requests)
 
-    def _send_between_calls(self, request: sending.Request) -> SentCall:
-        """Start a run for a background task of the event loop."""
+    def _send_between_calls(self, requests: Sequence[sending.Request]) -> list[SentCall]:
+        """Start runs for a background task of the event loop."""
         is_in_loop = threading.current_thread() is threading.main_thread()
         if self.idle_wire is None or not is_in_loop or os.getpid() != self.pid:
-            _refuse_outside_call(request)
-        return self._start_run(self.idle_wire, request)
+            _refuse_outside_call(requests[0])
+        return self._start_runs(self.idle_wire, requests)
 
-    def _start_run(self, wire: Wire, request: sending.Request) -> SentCall:
+    def _start_runs(self, wire: Wire, requests: Sequence[sending.Request]) -> list[SentCall]:
         from flowctl.portable.tasks.derived_ids import random_digits  # its imports take time
 
         no_call = {"id": random_digits(), "wire": wire, "values": self._values}
         try:
-            return self._send_at_once(no_call, "", [request])[0]
+            return self._send_at_once(no_call, "", requests)
         except _Refusal as refusal:
-            log.error("%s() was not sent: %s", request.task.name, refusal)
-            raise RuntimeError(f"{request.task.name}() was not sent: {refusal}") from None
+            name = requests[0].task.name
+            log.error("%s() was not sent: %s", name, refusal)
+            raise RuntimeError(f"{name}() was not sent: {refusal}") from None
 
     def _send_at_once(
         self, call: dict[str, Any], parent_id: str, requests: Sequence[sending.Request]

@@ -585,6 +585,14 @@ class _Dispatcher(sending.Dispatcher):
         value = payload_of(request)
         return flow._send(flow._socket(task), value, options, task)
 
+    def send_many(self, requests: Sequence[sending.Request]) -> list[Any]:
+        listed = sending.as_list(requests)
+        flow = self._flow
+        with flow._lock:
+            socket = flow._socket(listed[0].task)
+            calls.admit_list(flow._control, socket, map(payload_of, listed), options_of(listed[0]))
+        return [self.send(request) for request in listed]
+
     def send_composition(
         self, composition: Composition[Any], key: str, restart_failed: bool = False
     ) -> Handle[Any]:

@@ -40,6 +40,7 @@ lazy from flowctl.state.calls.held_calls import HeldCalls
 lazy from flowctl.state.calls.joins import Joins
 lazy from flowctl.state.calls.left_values import LeftValues
 lazy from flowctl.state.calls.list_keys import ListKeys
+lazy from flowctl.state.calls.list_values import ListValues
 lazy from flowctl.state.calls.open_canvases import OpenCanvases
 lazy from flowctl.state.calls.outbox import Outbox
 lazy from flowctl.state.calls.part_counts import PartCounts
@@ -183,6 +184,8 @@ class Traffic:
     """Keys that are used again after a cancellation."""
     list_keys = _repository(lambda: ListKeys)
     """Keys that are used for lists of values."""
+    list_values = _repository(lambda: ListValues)
+    """The values that the lists with one key have had."""
     restarts = _repository(lambda: RestartedKeys)
     """Keys that start again after a failure or a cancellation, if the send requests that."""
     settlements = _repository(lambda: Settlements)

@@ -111,7 +111,7 @@ def test_a_key_with_other_arguments_is_an_error_or_a_failure(cluster: Cluster) -
 
         done = cluster.invoke("send", "reused/a.gated", '"y"', "--key", "one")
         assert done.returncode == exit_codes.CONFLICT
-        assert f"the key belongs to call {first}, which has other arguments" in done.stderr
+        assert f"belongs to call {first}, which has other arguments" in done.stderr
 
         send_uncompared(net.control, "reused/a.gated", "while it runs", "one")
         until(lambda: refused_sends(net, "a.gated"), "the worker refuses the message")

@@ -155,8 +155,10 @@ def call_each(
     chosen = deque[Socket]()
     flight.has_streams = any(map(streams.is_stream, target.sockets))
 
+    payloads = payloads_of(open_input(data, flight.on_idle), form)
+
     try:
-        for payload in payloads_of(open_input(data, flight.on_idle), form):
+        for payload in calls.admit_list(control, target.sockets[0], payloads, options):
             # The sockets are chosen for `AHEAD` calls at once, since that reads the queue lengths.
             chosen = chosen or deque(balancing.balance(control, target.sockets, AHEAD))
             with within(limit or None):

@@ -1,6 +1,6 @@
 """The work of `flowctl send`: sends in batches, and prints the IDs when they are durable."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -16,7 +16,7 @@ from flowctl.output.render.basics.table import Document
 from flowctl.services.calls import balancing
 from flowctl.services.control import Control
 from flowctl.services.outages import LastKnown, sending
-lazy from flowctl.services.calls import canvases
+lazy from flowctl.services.calls import calls, canvases
 
 BATCH = 5000
 BATCH_BYTES = 16 * 1024 * 1024
@@ -57,6 +57,25 @@ class Sender:
             raise
         self.sent += len(payloads)
 
+    def admit_list(self, payloads: Iterable[Payload]) -> Iterable[Payload]:
+        """Return the payloads to send in batches; with a used key, all are read and checked."""
+        if not self.options.key:
+            return payloads
+
+        control = self.control
+        with sending(control, 0):
+            if self.canvas is not None:
+                network = control.settings.network
+                return canvases.admit_list(control, self.canvas, payloads, self.options, network)
+            target = self._target()
+            options = target.with_scope(self.options)
+            return calls.admit_list(control, target.sockets[0], payloads, options)
+
+    def _target(self) -> balancing.SendTarget:
+        # Looked up for each batch: the network may change while the input is open.
+        look_up = partial(piping.target_of, self.control, self.address)
+        return self._targets.read(self.control, self.address, look_up, "the first send")
+
     def _send_canvases(self, canvas: Node, payloads: Sequence[Payload]) -> None:
         network = self.control.settings.network
         ids = canvases.send(self.control, canvas, payloads, self.options, network=network)
@@ -64,10 +83,8 @@ class Sender:
         self.show([{"id": call_id} for call_id in ids])
 
     def _send_to_sockets(self, payloads: Sequence[Payload]) -> None:
-        # Looked up for each batch: the network may change while the input is open.
         control = self.control
-        look_up = partial(piping.target_of, control, self.address)
-        target = self._targets.read(control, self.address, look_up, "the first send")
+        target = self._target()
         if (self.broadcast or len(target.sockets) > 1) and any(part.argument for part in payloads):
             raise InvalidInput("--arg needs one task", remedy="name the task")
 
@@ -136,7 +153,7 @@ def send_lines(sender: Sender, data: str | None, form: Form) -> None:
         stream.seek(start)
 
     try:
-        for payload in piping.payloads_of(stream, form):
+        for payload in sender.admit_list(piping.payloads_of(stream, form)):
             batch.add(payload)
     except InvalidInput as error:
         if not sender.sent:

@@ -17,8 +17,12 @@ from flowctl.model.ids import CallId, RunId, descendant_id
 from flowctl.model.states import CallStatus
 
 OTHER_ARGUMENTS = (
-    "the key belongs to call {}, which has other arguments; "
-    "put what distinguishes the work into the key"
+    "the key belongs to call {0}, which has other arguments; that work already exists, and "
+    "`flowctl show call {0}` shows its arguments; use another key only if this is further work"
+)
+REPLACES_VALUE = (
+    "the list lacks an earlier value of its key (call {lacking}), and this new value may be the "
+    "same work; send the whole list with the additions, or give each value its own key"
 )
 WITHOUT_RESULT = (
     "the key belongs to call {}, which has failed or was cancelled; "

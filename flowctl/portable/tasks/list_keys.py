@@ -1,7 +1,7 @@
 """The keys of the values of a list that is sent with one key.
 
 A value is identified by its content, and by how often the list has had it before
-(`sending.ListItems`). So a repeated list may have another order, and more or fewer values.
+(`sending.ListItems`). So a repeated list may have another order, and either more or fewer values.
 
     >>> split_item_key(item_key("payroll", "0" * 32, 1))
     ('payroll', 1)

@@ -58,6 +58,8 @@ class ListItems:
 
     def __init__(self) -> None:
         self.count = 0
+        self.is_admitted = False
+        """Whether the list was compared with the earlier values of its key."""
         self._occurrences: dict[str, int] = {}
 
     def add(self, digest: str) -> int:

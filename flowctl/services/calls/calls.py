@@ -54,7 +54,8 @@ from flowctl.portable.formats.references import LARGE, MARK, SIGN
 from flowctl.services.calls.publishing import publish, publish_stored
 from flowctl.services.control import Control
 from flowctl.services.outages import sending
-lazy from flowctl.model.calls.keyed_inputs import fingerprints_of_send
+lazy from flowctl.model.calls.keyed_inputs import fingerprint_of, fingerprints_of_send
+lazy from flowctl.portable.formats.fingerprints import Fingerprint
 lazy from flowctl.services.calls import json_text
 lazy from flowctl.services.calls.argument_checks import check as check_arguments
 lazy from flowctl.services.calls.restarts import restart as restart_call
@@ -160,6 +161,22 @@ def send(
     return [message.id for message in prepared]
 
 
+def admit_list(
+    control: Control, socket: Socket, payloads: Iterable[Payload], options: SendOptions
+) -> Iterable[Payload]:
+    """Return the payloads of a list that is going to be sent in parts (`keys.admit_ahead`)."""
+    if not options.key:
+        return payloads
+
+    def to_inputs(whole: Sequence[Payload]) -> list[Fingerprint]:
+        stored = sendable(control, socket.network, whole, socket.name, has_key=True)
+        return [fingerprint_of(payload) for payload in stored]
+
+    control.may_send(socket.network, socket.name)
+    scope = options.key_scope or socket.scope_of_keys
+    return keys.admit_ahead(control, socket.network, scope, options, payloads, to_inputs)
+
+
 def restart_failed(
     control: Control, socket: Socket, prepared: list[Message], options: SendOptions
 ) -> tuple[list[Message], list[Outgoing]]:
@@ -256,7 +273,7 @@ def reuse_key(
             repeated_keys.release(control, socket.network, to_reopen)
 
         inputs = fingerprints_of_send(prepared)
-        claimed = repeated_keys.claim(control, socket.network, inputs, options.delay)
+        claimed = repeated_keys.claim(control, socket.network, options.key, inputs, options.delay)
         if to_reopen:
             traffic.retries.restore(to_reopen, sent_at=prepared[0].sent_at)
 

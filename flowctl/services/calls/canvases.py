@@ -4,7 +4,7 @@ The sender commits the tree and its first messages in one transaction, so the ca
 the sender fails: the scheduler publishes the remaining messages from the outbox.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from datetime import datetime
 from typing import TYPE_CHECKING
@@ -80,6 +80,7 @@ class PreparedCanvases(Struct, frozen=True):
     expects_reply: bool = False
     """Whether the outcomes are sent to the caller."""
     tags: Sequence[TagRow] = ()
+    key: str = ""
     inputs: Fingerprints = {}
     """Empty without a key."""
     restart: RestartPlan | None = None
@@ -111,6 +112,25 @@ def send(
         prepared = prepare(control, program, payloads, options, network=network)
         start(control, prepared)
     return prepared.ids()
+
+
+def admit_list(
+    control: Control, program: Node, payloads: Iterable[Payload], options: SendOptions, network: str
+) -> Iterable[Payload]:
+    """Return the payloads of a list that is going to be sent in parts (`keys.admit_ahead`)."""
+    if not options.key:
+        return payloads
+
+    with needing_database(control, "a composition"):
+        program, home_network, step_sockets = resolve_canvas(control, whole(program), network)
+        scope = _scope_of_keys(control, home_network)
+
+    def to_inputs(given: Sequence[Payload]) -> list[Fingerprint]:
+        stored = sendable(control, home_network, given, has_key=True)
+        return _inputs(program, stored, home_network, step_sockets)
+
+    control.may_write(Right.SEND, home_network)
+    return keys.admit_ahead(control, home_network, scope, options, payloads, to_inputs)
 
 
 def _is_cancelled(control: Control, call: Call) -> bool:
@@ -179,6 +199,7 @@ def prepare(
         tuple(step_sockets),
         expects_reply=bool(reply_to),
         tags=_given_tags(ids, options, home_network, name),
+        key=options.key,
         inputs=dict(zip(ids, inputs, strict=False)),
         restart=restart,
     )
@@ -210,9 +231,12 @@ def _ids(
     """Return the IDs that a key gives to canvases with these inputs."""
     if not inputs:
         return []
-    scope = control.store.renaming.history().network_scope(network)
-    ids = keys.first_ids(control, network, f"{scope}.canvas", options, inputs)
+    ids = keys.first_ids(control, network, _scope_of_keys(control, network), options, inputs)
     return keys.latest_ids(control, network, options, ids)
+
+
+def _scope_of_keys(control: Control, network: str) -> str:
+    return f"{control.store.renaming.history().network_scope(network)}.canvas"
 
 
 def _plan_restart(
@@ -229,7 +253,7 @@ def _plan_restart(
     control.may_write(Right.SEND, network)
     planned = plan_restart(control, ids)
     if planned.successors:  # the new ID has no record that shows whose key this is
-        canvas_keys.refuse_other_work(control, min(planned.successors), step_sockets)
+        canvas_keys.refuse_other_work(control, options.key, min(planned.successors), step_sockets)
     return [planned.successors.get(id_, id_) for id_ in ids], planned
 
 
@@ -288,8 +312,9 @@ def _claiming(control: Control, prepared: PreparedCanvases) -> AbstractContextMa
         return nullcontext()
 
     first_id = prepared.ids()[0]
-    canvas_keys.refuse_other_work(control, first_id, prepared.sockets)
-    claimed = repeated_keys.claim(control, prepared.launches[0].call.network, prepared.inputs)
+    canvas_keys.refuse_other_work(control, prepared.key, first_id, prepared.sockets)
+    network = prepared.launches[0].call.network
+    claimed = repeated_keys.claim(control, network, prepared.key, prepared.inputs)
     return repeated_keys.released_on_error(control, claimed)
 
 

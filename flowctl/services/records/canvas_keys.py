@@ -26,7 +26,9 @@ from flowctl.model.networks.flow import Socket
 from flowctl.services.control import Control
 
 
-def refuse_other_work(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> None:
+def refuse_other_work(
+    control: Control, key: str, call_id: CallId, sockets: Sequence[Socket]
+) -> None:
     """Raise `KeyConflict` if this send and an earlier one each have a step that the other lacks.
 
     A restart may add or drop steps. For other sends, the fingerprint shows every difference.
@@ -40,7 +42,7 @@ def refuse_other_work(control: Control, call_id: CallId, sockets: Sequence[Socke
     if earlier - current and current - earlier:
         tasks = first_of(sorted(socket_of(name) for name in earlier))
         raise KeyConflict(
-            f"nothing was sent: the key belongs to run {call_id}, which calls {tasks}",
+            f'nothing was sent: the key "{key}" belongs to run {call_id}, which calls {tasks}',
             remedy="all compositions of an app share their keys; name the work in the key",
         )
 

@@ -6,7 +6,7 @@ that is used again needs another ID. `keys.present` leads from the first ID to t
 (`state/calls/reused_keys.py`).
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 
 from flowctl.base.clock import within
@@ -19,7 +19,7 @@ from flowctl.services.control import Control
 from flowctl.services.outages import needing_database
 lazy from flowctl.model.calls.keyed_inputs import KeyUse, fingerprint_of
 lazy from flowctl.portable.formats.fingerprints import Fingerprint
-lazy from flowctl.services.records import repeated_keys
+lazy from flowctl.services.records import lists, repeated_keys
 
 _TIMEOUT = 2.0
 """Seconds that a send which `tolerates_outage` waits for the database."""
@@ -70,7 +70,11 @@ def id_of_key(control: Control, socket: Socket, key: str) -> CallId:
 def first_ids(
     control: Control, network: str, scope: str, options: SendOptions, inputs: Sequence[Fingerprint]
 ) -> list[CallId]:
-    """Return the IDs of the first calls of a key for the values of a list or single send."""
+    """Return the IDs of the first calls of a key for the values of a list or single send.
+
+    Raises:
+        KeyConflict: the list may replace an earlier value of its key.
+    """
     uses = []
     for given in inputs:
         use = KeyUse(scope, options.key, given)
@@ -79,7 +83,39 @@ def first_ids(
         uses.append(use)
 
     reads_inputs = repeated_keys.reads_inputs(control)
-    return control.store.traffic.list_keys.first_ids(network, uses, reads_inputs=reads_inputs)
+    ids = control.store.traffic.list_keys.first_ids(network, uses, reads_inputs=reads_inputs)
+    if options.items and uses:
+        lists.admit(control, network, uses[0], ids, options.items)
+    return ids
+
+
+def admit_ahead(
+    control: Control,
+    network: str,
+    scope: str,
+    options: SendOptions,
+    payloads: Iterable[Payload],
+    to_inputs: Callable[[Sequence[Payload]], Sequence[Fingerprint]],
+) -> Iterable[Payload]:
+    """Return the payloads of a list with a key that is going to be sent in parts.
+
+    If the key was used, all are read first, since only the whole list shows what it lacks.
+
+    Raises:
+        KeyConflict: the list may replace an earlier value of its key.
+    """
+    assert options.items
+    with checking(control, options):
+        if not lists.may_be_repeat(
+            control, network, KeyUse(scope, options.key, Fingerprint("", ""))
+        ):
+            return payloads
+
+    whole = list(payloads)
+    with checking(control, options):
+        first_ids(control, network, scope, options.for_list(), to_inputs(whole))
+    options.items.is_admitted = True
+    return whole
 
 
 def ids_of_send(

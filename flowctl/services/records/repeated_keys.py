@@ -27,7 +27,9 @@ class KeyClaim(NamedTuple):
     """The calls whose keys were not used before."""
 
 
-def claim(control: Control, network: str, sent: Fingerprints, delay: float = 0.0) -> KeyClaim:
+def claim(
+    control: Control, network: str, key: str, sent: Fingerprints, delay: float = 0.0
+) -> KeyClaim:
     """Record the inputs of new keys, and compare those of the others.
 
     Raises:
@@ -47,9 +49,10 @@ def claim(control: Control, network: str, sent: Fingerprints, delay: float = 0.0
     with released_on_error(control, claimed):
         if other := other_inputs(control, first, sent):
             raise KeyConflict(
-                f"nothing was sent: the key belongs to call {first_of(other)}, "
+                f'nothing was sent: the key "{key}" belongs to call {first_of(other)}, '
                 "which has other arguments",
-                remedy="put what distinguishes the work into the key",
+                remedy=f"that work already exists, and `flowctl show call {other[0]}` shows its "
+                "arguments; use another key only if this send is further work",
             )
     return claimed
 

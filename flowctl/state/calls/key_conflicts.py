@@ -4,13 +4,17 @@ The sends of a function are checked in the commit of its call. A call that runs 
 own earlier sends, whatever their arguments are: they may contain the time of the attempt.
 """
 
+from collections import defaultdict
+from collections.abc import Mapping
+from itertools import cycle
 from typing import NamedTuple
 
 from flowctl.model.calls import refused_sends
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.keyed_inputs import fingerprints_of
+from flowctl.model.calls.keyed_inputs import KeyUse, fingerprints_of
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
+from flowctl.state.calls.list_values import ListValues
 from flowctl.state.calls.reused_keys import ReusedKeys
 from flowctl.state.calls.settlements import Settlements
 from flowctl.state.db.bulk_sql import look_up
@@ -56,7 +60,28 @@ def refuse_sends(database: Database, sender: Finished) -> None:
             reasons[id_] = refused_sends.OTHER_ARGUMENTS
 
     if reasons:
-        _replace_by_letters(database, sender, reasons)
+        _replace_by_letters(database, sender, reasons, {id_: id_ for id_ in reasons})
+
+
+def refuse_replacements(
+    database: Database, sender: Finished, uses: Mapping[CallId, KeyUse]
+) -> None:
+    """Record the values of lists; replace the new ones by dead letters if a list is not admitted.
+
+    `uses` are the sends with keys, by the IDs of their first calls.
+    """
+    lists = defaultdict[CallId, list[CallId]](list)
+    for id_, use in uses.items():
+        if use.position is not None:
+            lists[use.single_id].append(id_)
+
+    for _, ids in sorted(lists.items()):  # the order of the locks
+        if replacement := ListValues(database).admit(sender.call.network, uses[ids[0]], ids):
+            # A retry takes the place of a lacking value, so it runs only once that key is free.
+            places = dict(zip(replacement.new, cycle(replacement.lacking)))
+            reason = refused_sends.REPLACES_VALUE
+            reasons = {id_: reason.format(lacking=lacking) for id_, lacking in places.items()}
+            _replace_by_letters(database, sender, reasons, places)
 
 
 def _lacks_result(database: Database, record: _Record) -> bool:
@@ -67,8 +92,15 @@ def _lacks_result(database: Database, record: _Record) -> bool:
     return not any(row.call_id == record.id for row in repairs)
 
 
-def _replace_by_letters(database: Database, sender: Finished, reasons: dict[CallId, str]) -> None:
-    first_ids = ReusedKeys(database).first_ids(sender.call.network, list(reasons))
+def _replace_by_letters(
+    database: Database,
+    sender: Finished,
+    reasons: Mapping[CallId, str],
+    holders: Mapping[CallId, CallId],
+) -> None:
+    """Refuse sends; a retry of each uses the key of its call in `holders`."""
+    first_of_holder = ReusedKeys(database).first_ids(sender.call.network, list(holders.values()))
+    first_ids = {id_: first_of_holder[holder] for id_, holder in holders.items()}
     now = database.clock.now()
     refused = [
         refused_sends.refused_send(sent, first_ids[id_], reasons[id_], sender.call.worker, now)

@@ -58,7 +58,7 @@ class ListKeys(Repository):
         self, network: str, items: Sequence[KeyUse], *, reads_inputs: bool
     ) -> dict[KeyUse, CallId]:
         ids = {item: item.item_id for item in items}
-        earlier = dict(self._positions(network, items[0]))
+        earlier = dict(self.positions(network, items[0]))
         if not earlier:
             return ids
 
@@ -84,7 +84,7 @@ class ListKeys(Repository):
                 ids[item] = in_place
         return ids
 
-    def _positions(self, network: str, item: KeyUse) -> Iterator[tuple[int, CallId]]:
+    def positions(self, network: str, item: KeyUse) -> Iterator[tuple[int, CallId]]:
         """Yield the positions of a key that have calls, with the first IDs of these."""
         keys = ReusedKeys(self.database)
         for start in count(0, _GAP):

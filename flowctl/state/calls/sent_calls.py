@@ -181,7 +181,10 @@ def _reuse_keys(database: Database, sender: Finished) -> None:
 
 
 def _follow_lists(database: Database, sender: Finished) -> None:
-    """Give values the IDs under which they were sent before, in a list or alone."""
+    """Give values the IDs under which they were sent before, in a list or alone.
+
+    The new values of a list that may replace an earlier one are refused.
+    """
     uses: dict[CallId, keyed_inputs.KeyUse] = {}
     lengths = Counter[tuple[str, str]]()
     for message in (sent.message for sent in sender.outgoing if sent.message.id in sender.keys):
@@ -194,6 +197,9 @@ def _follow_lists(database: Database, sender: Finished) -> None:
 
     first_ids = ListKeys(database).first_ids(sender.call.network, list(uses.values()))
     _replace_ids(sender, {own: id_ for own, id_ in zip(uses, first_ids, strict=True) if own != id_})
+    key_conflicts.refuse_replacements(
+        database, sender, dict(zip(first_ids, uses.values(), strict=True))
+    )
 
 
 def _restart(

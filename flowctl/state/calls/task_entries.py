@@ -29,6 +29,7 @@ from flowctl.portable.celery.entries import (
     to_text,
 )
 from flowctl.state.calls.call_rows import FIRST, write_calls
+from flowctl.state.calls.list_values import is_value_in_use
 from flowctl.state.calls.outbox import put
 from flowctl.state.calls.reused_keys import is_input_in_use
 from flowctl.state.calls.sent_calls import note_sends
@@ -144,7 +145,7 @@ class TaskEntries(Repository):
         """Delete the entries from before a time.
 
         The records of beat stay, and so do the members of chords that have advanced since, and
-        the input of a key whose call is on record or may still wait.
+        the input of a key whose call is on record or may still wait, with its entry in a list.
         """
         while not self._expire_some(before, network):
             pass
@@ -159,7 +160,12 @@ class TaskEntries(Repository):
             count.at >= before,
         )
         now = self.database.clock.now()
-        is_unused = ~fn.EXISTS(advanced), ~is_input_in_use(now), row.state != BEAT
+        is_unused = (
+            ~fn.EXISTS(advanced),
+            ~is_input_in_use(now),
+            ~is_value_in_use(),
+            row.state != BEAT,
+        )
         return expire(self.database, row, before, *is_unused, *within(row, network=network))[1]
 
 

@@ -1,4 +1,4 @@
-"""Locks of joins and of held calls, until the end of the transaction.
+"""Locks of joins, of held calls and of lists, until the end of the transaction.
 
 SQLite has one writer, and needs no locks.
 """
@@ -16,6 +16,11 @@ def lock_joins(database: Database, joins: Iterable[tuple[str, str]]) -> None:
 def lock_held_calls(database: Database, networks: Iterable[str]) -> None:
     """Lock all held calls of these networks."""
     _lock_in_order(database, {("held", network) for network in networks})
+
+
+def lock_list(database: Database, list_id: str) -> None:
+    """Lock the values of a list with a key, as `flowctl_admit_list` does."""
+    _lock_in_order(database, [("list", list_id)])
 
 
 def _lock_in_order(database: Database, pairs: Iterable[tuple[str, str]]) -> None:

@@ -60,6 +60,7 @@ def commit(count: int) -> None:
     with transaction.atomic():
         for _ in range(3):
             transaction.on_commit(other.send)
+        transaction.on_commit(lambda: other.send_many(["text"] * count))
         transaction.on_commit(lambda: other.options(key="k").send_many(["text"] * count))
 """
 
@@ -106,8 +107,8 @@ def test_each_send_of_on_commit_waits_until_the_worker_has_stored_it(load: Any) 
         parts.append(frame.head["head"][1])
         bench.send(Kind.CREDIT, number=frame.head["number"], answer=None)
     assert (frame.kind, frame.head.get("sends")) == (Kind.DONE, None), frame.body
-    assert [len(part) for part in parts] == [1, 1, 1, 1000, 2]
-    assert [split_item_key(send[1]) for send in parts[-1]] == [("k", 1000), ("k", 1001)]
+    assert [len(part) for part in parts] == [1, 1, 1, 1000, 2, 1002]
+    assert [split_item_key(send[1]) for send in parts[-1][-2:]] == [("k", 1000), ("k", 1001)]
 
 
 def test_a_send_that_the_worker_refuses_is_logged(bench: Bench) -> None:

@@ -241,9 +241,58 @@ def test_only_the_id_of_a_provider_makes_another_body_a_repeat(flow, shop):
 
 def test_each_value_of_a_list_runs_once_whoever_sends_it(flow, shop):
     shop.payroll.send([2, 3, 3])
-    shop.payroll.send([1, 3, 2])
-    shop.charge.options(key="payroll").send_many([4, 3, 3, 3, 1])
+    shop.payroll.send([1, 3, 2, 3])
+    shop.charge.options(key="payroll").send_many([4, 3, 3, 3, 1, 2])
     assert (shop.done, flow.failures()) == ([2, 3, 3, 1, 4, 3], [])
+
+
+def test_a_list_that_replaces_a_value_runs_nothing(flow, shop):
+    charge = shop.charge.options(key="payroll")
+    charge.send_many([1, 2])
+    with pytest.raises(KeyConflict, match="lacks an earlier value"):
+        charge.send_many([3, 1, 20])
+    charge.send_many([3, 2, 1])
+    assert shop.done == [1, 2, 3]
+
+
+def test_the_replaced_value_of_a_task_fails_and_its_retry_repeats_no_work(flow, shop):
+    shop.payroll.send([1, 2])
+    shop.payroll.send([1, 20])
+
+    (failed,) = refused(flow)
+    assert "lacks an earlier value" in failed.failure.message
+    retry(flow, failed)
+    assert shop.done == [1, 2]
+
+
+def test_a_value_that_was_given_up_may_be_replaced_once(flow, shop):
+    charge = shop.charge.options(key="payroll")
+    charge.send_many([1])
+    shop.broken.add("charge")
+    _, failed = charge.send_many([1, 2])
+    shop.broken.clear()
+    with pytest.raises(KeyConflict):
+        charge.send_many([1, 20])
+
+    flow._control.store.traffic.retries.give_up([failed.id])
+    charge.send_many([1, 20])
+    with pytest.raises(KeyConflict):
+        charge.send_many([1, 2])
+    assert shop.done == [1, 20]
+
+
+def test_the_values_of_a_list_last_as_long_as_their_keys(flow, shop):
+    charge = shop.charge.options(key="payroll")
+    entries = flow._control.store.traffic.entries
+    charge.send_many([1, 2])
+    flow.advance("1d")
+    entries.expire(flow._control.clock.now())
+    with pytest.raises(KeyConflict):
+        charge.send_many([1, 20])
+
+    collect(flow)
+    entries.expire(flow._control.clock.now())
+    assert flow._control.store.dump()["task_entry"] == []
 
 
 def test_a_task_repeats_a_list_that_was_sent_by_position(flow, shop):

@@ -9,6 +9,7 @@ import pytest
 from msgspec import structs
 
 from flowctl import Flow, pipeline
+from flowctl.cli.frame.sending import Sender, send_lines
 from flowctl.errors import KeyConflict, PublishFailed, StateDenied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.keyed_inputs import fingerprint_of
@@ -17,7 +18,7 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.retention import Age
 from flowctl.model.ids import CallId, call_ids
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls
+from flowctl.services.calls import calls, canvases
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
 from tests.servers.postgres import PostgresServer
@@ -74,6 +75,8 @@ def test_other_arguments_are_refused(shop: Flow, delay: object) -> None:
     with pytest.raises(KeyConflict, match=f"call {first.id}, which has other arguments") as caught:
         charge.send({"euros": 19, "cents": 0})
 
+    assert 'the key "order-17"' in caught.value.message
+    assert f"flowctl show call {first.id}" in caught.value.remedy
     assert not caught.value.may_be_accepted
     assert queued_ids(shop) == before
     assert charge.send({"euros": 18, "cents": 0}).id == first.id
@@ -114,6 +117,50 @@ def test_a_value_of_a_list_is_known_by_its_content_and_occurrence(shop: Flow) ->
     assert ids_of_list(shop, ["bob"], key="another import") != [bob]
 
 
+def test_a_list_may_add_or_omit_values_but_not_both(shop: Flow) -> None:
+    ann, bob = ids_of_list(shop, ["ann", {"total": "4.00"}])
+    ids_of_list(shop, ["cem"], key="another import")
+    assert ids_of_list(shop, ["ann"]) == [ann]
+    before = queued_ids(shop)
+
+    for values in (["ann", {"total": 4.0}], ["ann", "ann"], ["cem", "ann"]):
+        with pytest.raises(KeyConflict, match=rf'key "import" \(call {bob}\)') as caught:
+            ids_of_list(shop, values)
+        assert not caught.value.may_be_accepted
+
+    assert queued_ids(shop) == before
+    assert ids_of_list(shop, ["cem", {"total": "4.00"}, "ann"])[1:] == [bob, ann]
+
+
+def test_a_cancelled_value_of_a_list_may_be_replaced(shop: Flow) -> None:
+    one, two = shop.tasks.charge.send_many([1, 2], key="import")
+    two.cancel()
+    assert ids_of_list(shop, [1, 20])[0] == one.id
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("target", ["tasks.charge", "tasks.charge | tasks.refund"])
+def test_lines_are_compared_as_a_whole_before_the_first_batch(
+    shop: Flow, target: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("flowctl.cli.frame.sending.BATCH", 2)
+
+    def send(*values: int) -> None:
+        canvas = canvases.parse_canvas(target)
+        options = SendOptions(key="import")
+        sender = Sender(shop._session.control, target, canvas, lambda _: None, options)
+        send_lines(sender, "\n".join(map(str, values)), calls.json_payload)
+
+    send(1, 2, 3, 4, 5)
+    send(6, 5, 4, 3, 2, 1)
+    before = queued_ids(shop)
+    with pytest.raises(KeyConflict):
+        send(1, 2, 3, 4, 50, 6)
+
+    assert queued_ids(shop) == before
+    assert len(set(before)) == 6
+
+
 def test_a_value_is_the_same_work_alone_and_in_a_list(shop: Flow) -> None:
     alone = shop.tasks.charge.options(key="import").send("ann").id
     bob, ann = ids_of_list(shop, ["bob", "ann"])
@@ -137,6 +184,8 @@ def test_a_value_that_may_be_one_of_such_a_list_is_refused(shop: Flow) -> None:
     earlier = send_by_position(shop, [1, 2], "import")
     with pytest.raises(KeyConflict, match=earlier[1]):
         ids_of_list(shop, [1, 3, 4])
+    with pytest.raises(KeyConflict, match=earlier[0]):
+        ids_of_list(shop, [2, 10])
     assert queued_ids(shop) == earlier
 
 
@@ -305,6 +354,10 @@ def test_accounts_that_read_no_inputs_send_with_keys(restricted: tuple[Flow, Flo
 
     listed = flow.tasks.charge.options(key="list", delay="1h")
     assert listed.send_many([1, 2]) == listed.send_many([2, 1])[::-1]
+    listed.send_many([3, 2, 1])
+    for sender in (flow, owner):
+        with pytest.raises(KeyConflict, match="lacks an earlier value"):
+            sender.tasks.charge.options(key="list").send_many([1, 2, 30])
 
     # The key of a send that the queue has refused is free.
     flow.tasks.narrow.send(1)

@@ -163,7 +163,7 @@ def test_a_restart_changes_nothing_before_its_checks(flow: LocalFlow) -> None:
 def test_a_restart_does_not_take_the_key_of_another_composition(flow: LocalFlow) -> None:
     BROKEN.add("a")
     charge.s("a").send(key="k")
-    with pytest.raises(Refused, match="the key belongs to run"):
+    with pytest.raises(Refused, match="belongs to run"):
         run_plan.s("a").send(key="k", restart_failed=True)
     repair(flow)
     assert DONE == ["a"]

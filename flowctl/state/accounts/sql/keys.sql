@@ -62,3 +62,48 @@ BEGIN
         );
 END
 $$;
+
+-- Records the values of a caller's list, unless it may replace one (`calls/list_values.py`).
+CREATE OR REPLACE FUNCTION flowctl_admit_list(
+    wanted text, list_id text, ids text[], is_whole boolean, sent_at bigint, recent bigint
+) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+DECLARE
+    prefix text := 'list-' || list_id || '/';
+    earlier text[];
+    omitted text[];
+BEGIN
+    PERFORM flowctl_check_sender(wanted);
+    IF is_whole THEN
+        PERFORM pg_advisory_xact_lock(hashtextextended('list' || chr(31) || list_id, 0));
+        earlier := ARRAY(
+            SELECT substr(id, length(prefix) + 1) FROM task_entry WHERE network = wanted COLLATE "C"
+                AND id > prefix COLLATE "C" AND id < (prefix || 'g') COLLATE "C"
+        );
+        omitted := ARRAY(SELECT unnest(earlier) EXCEPT SELECT unnest(ids));
+    END IF;
+
+    IF cardinality(omitted) > 0 AND EXISTS (SELECT unnest(ids) EXCEPT SELECT unnest(earlier)) THEN
+        IF EXISTS (
+            SELECT 1 FROM unnest(omitted) AS lacking (id), task_entry AS entry
+            WHERE network = wanted COLLATE "C" AND entry.id = ('key-' || lacking.id) COLLATE "C"
+            UNION ALL
+            SELECT 1 FROM unnest(omitted) AS lacking (id), task_entry AS entry
+            WHERE network = wanted COLLATE "C" AND entry.id = (prefix || lacking.id) COLLATE "C"
+                AND entry.at > recent
+            UNION ALL
+            SELECT 1 FROM reused_key
+            WHERE network = wanted COLLATE "C" AND first_id = ANY (omitted COLLATE "C")
+        ) THEN
+            RETURN false;
+        END IF;
+        DELETE FROM task_entry USING unnest(omitted) AS lacking (id)
+        WHERE network = wanted COLLATE "C" AND task_entry.id = (prefix || lacking.id) COLLATE "C";
+    END IF;
+
+    INSERT INTO task_entry (network, id, state, content_type, body, number, at)
+    SELECT wanted, prefix || id, '', '', '', 0, sent_at FROM unnest(ids) AS given (id)
+    ORDER BY id COLLATE "C" ON CONFLICT DO NOTHING;
+    RETURN true;
+END
+$$;

@@ -14,7 +14,8 @@ DROP FUNCTION IF EXISTS flowctl_complete_history, flowctl_add_entry, flowctl_gat
 
 DROP FUNCTION IF EXISTS flowctl_erase_copy CASCADE;
 
-DROP FUNCTION IF EXISTS flowctl_claim_keys, flowctl_forget_keys, flowctl_check_sender;
+DROP FUNCTION IF EXISTS flowctl_claim_keys, flowctl_forget_keys, flowctl_admit_list,
+    flowctl_check_sender;
 
 DROP FUNCTION IF EXISTS flowctl_check_queue_request, flowctl_limit_logs CASCADE;
 
