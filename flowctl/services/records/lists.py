@@ -43,7 +43,7 @@ def _is_caller(control: Control) -> bool:
 def _conflict(key: str, calls: str) -> KeyConflict:
     return KeyConflict(
         f'nothing was sent: the list lacks an earlier value of the key "{key}"{calls} and has a '
-        "new one, which may be the same work",
-        remedy="`flowctl show call ID` shows an earlier value; send the whole list with the "
-        "additions, or give each value its own key",
+        "new one, which may be the same work; send the whole list with the additions, or give "
+        "each value its own key",
+        remedy="`flowctl show call ID` shows an earlier value",
     )

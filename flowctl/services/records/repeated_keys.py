@@ -50,9 +50,9 @@ def claim(
         if other := other_inputs(control, first, sent):
             raise KeyConflict(
                 f'nothing was sent: the key "{key}" belongs to call {first_of(other)}, '
-                "which has other arguments",
-                remedy=f"that work already exists, and `flowctl show call {other[0]}` shows its "
-                "arguments; use another key only if this send is further work",
+                "which has other arguments; that work already exists, and "
+                f"`flowctl show call {other[0]}` shows its arguments",
+                remedy="use another key only if this send is further work",
             )
     return claimed
 

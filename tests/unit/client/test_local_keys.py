@@ -269,12 +269,13 @@ def test_a_value_that_was_given_up_may_be_replaced_once(flow, shop):
     charge = shop.charge.options(key="payroll")
     charge.send_many([1])
     shop.broken.add("charge")
-    _, failed = charge.send_many([1, 2])
+    charge.send_many([1, 2])
     shop.broken.clear()
     with pytest.raises(KeyConflict):
         charge.send_many([1, 20])
 
-    flow._control.store.traffic.retries.give_up([failed.id])
+    removed_failures.remove(flow._control, flow.failures())
+    flow.advance("1m")
     charge.send_many([1, 20])
     with pytest.raises(KeyConflict):
         charge.send_many([1, 2])

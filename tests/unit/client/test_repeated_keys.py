@@ -76,7 +76,7 @@ def test_other_arguments_are_refused(shop: Flow, delay: object) -> None:
         charge.send({"euros": 19, "cents": 0})
 
     assert 'the key "order-17"' in caught.value.message
-    assert f"flowctl show call {first.id}" in caught.value.remedy
+    assert f"flowctl show call {first.id}" in str(caught.value)
     assert not caught.value.may_be_accepted
     assert queued_ids(shop) == before
     assert charge.send({"euros": 18, "cents": 0}).id == first.id
