@@ -98,7 +98,7 @@ class ListValues(Repository):
         """Return the latest calls of those values whose keys are not free."""
         keys = ReusedKeys(self.database)
         latest = list(keys.present(network, sorted(ids)).values())
-        taken = sorted(keys.used(network, latest) | under_way.intersection(latest))
+        taken = sorted(keys.used(network, latest) | (under_way & {*latest}))
 
         unrun = {id_ for (id_,) in look_up(self.database, _UNRUN, [(id_,) for id_ in taken])}
         free = unrun | keys.cancelled_unstarted(Recipient(network), taken, confirmed=True)
