@@ -122,9 +122,7 @@ def arrival(call: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
     if rule.field and not is_whole:
         field = join_field(rule.field, message, argument)
         key = field_key(field)
-    elif call.route.processor.spec.typed and not (
-        call.route.inbound or message.plug or call.route.waits
-    ):
+    elif _must_be_complete(call):
         _check_complete(needed, together or (argument,))
 
     is_latest = rule.mode is JoinMode.LATEST and not is_whole
@@ -152,8 +150,20 @@ def _check_names(call: ActiveCall, names: Sequence[str], arguments: Sequence[Arg
         raise Malformed(f'{spec.task or spec.name} has no argument "{wrong[0]}"')
 
 
+def _must_be_complete(call: ActiveCall) -> bool:
+    """Return whether no other send may supply the arguments that a value's own send lacks."""
+    route = call.route
+    if route.inbound or call.message.plug or route.waits:
+        return False
+    if route.processor.spec.typed:  # only its plugs start a join
+        return True
+
+    may_join = route.socket.spec.join.has_rule or any(route.plugged | route.linked)
+    return bool(call.message.together) and not may_join
+
+
 def _check_complete(needed: Sequence[str], given: Sequence[str]) -> None:
-    """Refuse a direct call of a typed task that lacks an argument: only its plugs start a join."""
+    """Refuse a call that lacks an argument."""
     if missing := [name for name in needed if name not in given]:
         raise Malformed(f'missing argument "{missing[0]}"')
 

@@ -51,7 +51,12 @@ def is_first_send(message: Message) -> bool:
 
 def is_compared(message: Message) -> bool:
     """Return whether a message may be dropped only if its key was used with the same input."""
-    return is_first_send(message) and not (message.together or message.key_suffices)
+    return is_first_send(message) and not (_is_one_of_several(message) or message.key_suffices)
+
+
+def _is_one_of_several(message: Message) -> bool:
+    """Return whether other messages have further arguments of its call."""
+    return "," in message.together
 
 
 def fingerprint_of(value: Payload | Message) -> Fingerprint:
@@ -71,7 +76,7 @@ def fingerprints_of_send(messages: Sequence[Message]) -> Fingerprints:
 
     The arguments of one call count together, as its first message.
     """
-    if messages and messages[0].keyed and messages[0].together:
+    if messages and messages[0].keyed and _is_one_of_several(messages[0]):
         return {messages[0].id: _of_arguments(messages)}
     return fingerprints_of(messages)
 

@@ -284,7 +284,10 @@ class Message(Value, frozen=True, kw_only=True):
     """The plug; empty for direct calls."""
     argument: str = ""
     together: str = ""
-    """If several arguments were sent as one call: their names, separated by commas."""
+    """If arguments were sent as one call: their names, separated by commas.
+
+    A single name is given only if the sender could not check that the call is complete.
+    """
     attempt: int = 1
     polls: int = 0
     """The attempts that do not count towards `retry`.

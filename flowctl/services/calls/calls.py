@@ -337,7 +337,8 @@ def messages(
     elif payloads and payloads[0].argument and not options.run_id:
         refuse_incomplete(control, socket, [payload.argument for payload in payloads])
     ids = ids or keys.ids_of_send(control, socket, options, payloads)
-    together = ",".join(part.argument for part in payloads) if _are_arguments(payloads) else ""
+    is_one_call = _are_arguments(payloads) or _is_unchecked_argument(socket, payloads)
+    together = ",".join(part.argument for part in payloads) if is_one_call else ""
     if together and not options.run_id:
         options = structs.replace(options, run_id=ids[0])
     options = with_current_span(options)
@@ -417,6 +418,12 @@ def with_checked_references(control: Control, payloads: Sequence[Payload]) -> Se
         if SIGN in payload.body and MARK in payload.body:
             return checked_references(control, payloads)
     return payloads
+
+
+def _is_unchecked_argument(socket: Socket, payloads: Sequence[Payload]) -> bool:
+    """Return whether only a worker can tell if a single argument is a complete call."""
+    is_single = len(payloads) == 1 and bool(payloads[0].argument)
+    return is_single and not (socket.task or socket.spec.join.has_rule or socket.spec.wait_all)
 
 
 def _are_arguments(payloads: Sequence[Payload]) -> bool:

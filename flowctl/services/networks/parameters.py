@@ -64,7 +64,8 @@ def refuse_incomplete(control: Control, socket: Socket, given: Collection[str]) 
         # With plugs, its rule is `fork_or_zip`. Values that wait already were promised a partner.
         missing = unfilled(control, socket, missing)
         with suppress(FlowError):  # as in `expected`
-            piles = control.store.traffic.joins.piles(socket=socket.queue, keys=[""])
+            joins = control.store.traffic.joins
+            piles = joins.piles(socket=socket.queue, keys=[""]) if len(given) == 1 else []
             missing = [name for name in missing if all(pile.argument != name for pile in piles)]
     if missing:
         raise InvalidInput(

@@ -1,10 +1,12 @@
 """Without a rule, a gather waits for failed items, and a join pairs only what belongs together."""
 
 import pytest
+from msgspec import structs
 
 from flowctl import LocalFlow
 from flowctl.errors import InvalidInput
-from flowctl.services.calls import failed_calls, retrying
+from flowctl.model.calls.messages import Payload
+from flowctl.services.calls import calls, failed_calls, retrying
 from tests.unit.client.local_recipes import failure_types, waiting, write
 
 CODE = """
@@ -110,3 +112,16 @@ def test_a_send_of_one_argument_needs_a_rule(flow, load, plugs):
     with pytest.raises(InvalidInput, match=r"this call of p\.label lacks b"):
         flow.send("p.label", "bob", argument="a")
     assert waiting(flow) == []
+
+
+def test_a_worker_refuses_one_argument_that_the_sender_could_not_check(flow, load):
+    load("same", [])
+    control = flow._control
+    known = flow._socket("p.label")
+    unknown = structs.replace(known, task=None, processor="unreadable")
+    for name, who in (("a", b'"bob"'), ("b", b'"cem"')):
+        messages = calls.messages(control, unknown, [Payload(who, argument=name)])
+        calls.send_messages(control, known, messages)
+
+    flow.advance("1s")
+    assert (flow.results("p.label"), failure_types(flow), waiting(flow)) == ([], ["malformed"], [])

@@ -73,8 +73,14 @@ def test_arguments_of_one_call_are_joined_only_with_each_other(join: dict[str, A
 
 
 def test_partial_arguments_are_joined_with_values_from_other_sources() -> None:
-    found = arrival(argument_call("left", "left,scale"), SIGNATURE)
+    found = arrival(argument_call("left", "left,scale", by_arrival=True), SIGNATURE)
     assert (found.slot.key, found.needs) == ("", ("left", "right"))
+
+
+@pytest.mark.parametrize("together", ["left", "left,scale"])
+def test_partial_arguments_fail_without_a_rule_or_a_plug(together: str) -> None:
+    with pytest.raises(Malformed, match='missing argument "right"'):
+        arrival(argument_call("left", together), SIGNATURE)
 
 
 @pytest.mark.parametrize(
