@@ -16,6 +16,7 @@ import psutil
 import pytest
 
 from agentd.execution.os_user import OsUser
+from agentd.runtime.temporary_cleanup import JOURNAL
 from tests.support.cluster import TIMEOUT, Cluster, Daemon, until
 from tests.support.cluster_fixtures import prepare_cluster
 from tests.support.needs import SERVERS, need_program
@@ -120,7 +121,7 @@ def test_files_of_a_killed_call_are_deleted_with_the_rights_of_the_user(cluster:
     cluster.flowctl("call", "price.die", json.dumps([str(report), str(foreign)]))
 
     until(lambda: report.is_symlink() and not report.exists(), "the file is deleted")
-    until(lambda: len(list(report.parent.glob("flow-*"))) == 1, "one executor has a folder")
+    until(lambda: len(list(report.parent.glob(f"flow-*/{JOURNAL}"))) == 1, "one journal is left")
     assert foreign.exists()
 
 

@@ -336,7 +336,8 @@ def test_operators_of_either_release_scale_what_the_other_has_stored(
 
     assert "policy_scale" not in stored()
     assert PROJECT_PATH not in stored()
-    assert old("text(store.flows.processor('tasks', 'shop').spec)") == json.encode(present).decode()
+    known = json.encode(present).decode().replace(',"is_default":false', "")
+    assert old("text(store.flows.processor('tasks', 'shop').spec)") == known
 
     scaled = "msgspec.structs.replace(p.spec, concurrency=2)"
     old(

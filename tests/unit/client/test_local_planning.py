@@ -39,7 +39,7 @@ OF_UPLOADS = {
     "ProjectCode._check_lock",
 }
 OF_APPS = {"foreign_packages", "type_warnings", "parameters_of"}
-OF_GIT = {"foreign_packages", "PlannedCode._check_filters"}
+OF_GIT = {"foreign_packages"}
 OF_CELERY = {"try_upload", "upload_warnings", "Discovery.task_warnings"}
 CHECKS = OF_ALL | OF_UPLOADS | OF_APPS | OF_GIT | OF_CELERY
 """The functions that can only warn."""
