@@ -96,6 +96,6 @@ def test_only_a_forced_redo_leaves_messages_behind(shop: Trials) -> None:
 
 def test_an_empty_value_is_named(shop: Trials) -> None:
     shop.keep()
-    for name in ("--key", "--delay"):
-        assert f"{name} has no effect without a value" in shop(f"send price 1 {name} ''").err
+    assert "--delay has no effect without a value" in shop("send price 1 --delay ''").err
+    assert "the key is empty" in shop("send price 1 --key ''").err
     assert "--file is empty: nothing was changed" in shop("apply --file '' -y").err
