@@ -2,7 +2,8 @@
 
 Such a send becomes a failed call with a separate ID, so the record of the key's call stays as it
 is. Its dead letter has the ID of the key in `resends`. A retry never runs the function: it sends
-the value with the key again, which may be refused again.
+the value with the key again, which may be refused again. The refused value of a list has `NO_KEY`
+there, and its retry always fails: only a whole list can show that the value is further work.
 """
 
 from datetime import datetime
@@ -20,10 +21,15 @@ OTHER_ARGUMENTS = (
     "the key belongs to call {0}, which has other arguments; that work already exists, and "
     "`flowctl show call {0}` shows its arguments; use another key only if this is further work"
 )
-REPLACES_VALUE = (
-    "the list lacks an earlier value of its key (call {lacking}), and this new value may be the "
-    "same work; send the whole list with the additions, or give each value its own key"
+AFTER_REPLACEMENT = (
+    "the earlier values were sent, and would run again in another spelling or with another key; "
+    "if the new values are further work, send them together with the unchanged earlier ones"
 )
+REPLACES_VALUE = (
+    "the send lacks an earlier value of its key, and this new value may be the same work; "
+    f"{AFTER_REPLACEMENT}, and remove this failure"
+)
+NO_KEY = CallId("-")
 WITHOUT_RESULT = (
     "the key belongs to call {}, which has failed or was cancelled; "
     "retry or remove that call, and then retry this one"
@@ -94,6 +100,11 @@ def refused_send(
         run_id=run_id,
     )
     return record, Outgoing(queue=dead_queue(sent.queue), message=letter), event
+
+
+def repeated_refusal() -> Failure:
+    """Return the failure of the retry of a letter with `NO_KEY`."""
+    return Failure(type=KEY_CONFLICT, message=f"nothing was run: {REPLACES_VALUE}")
 
 
 def sent_again(letter: Message, queue: QueueName, at: datetime) -> tuple[Call, Outgoing]:

@@ -86,6 +86,8 @@ def first_ids(
     ids = control.store.traffic.list_keys.first_ids(network, uses, reads_inputs=reads_inputs)
     if options.items and uses:
         lists.admit(control, network, uses[0], ids, options.items)
+    elif uses:
+        lists.admit_single(control, network, uses[0], ids[0])
     return ids
 
 

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import KeyConflict
 from flowctl.model.calls.keyed_inputs import KeyUse
+from flowctl.model.calls.refused_sends import AFTER_REPLACEMENT
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId
 from flowctl.portable.tasks.sending import ListItems
@@ -35,6 +36,16 @@ def admit(
     items.is_admitted = True
 
 
+def admit_single(control: Control, network: str, use: KeyUse, first_id: CallId) -> None:
+    """Treat a single send as a list of one value, if its key is that of a list.
+
+    Raises:
+        KeyConflict: the list did not have this value.
+    """
+    if _is_caller(control) or control.store.traffic.list_values.keys_of_lists(network, [use]):
+        admit(control, network, use, [first_id], ListItems())
+
+
 def _is_caller(control: Control) -> bool:
     account = control.store.accounts.cached
     return account is not None and account.role is Role.CALLER
@@ -42,8 +53,7 @@ def _is_caller(control: Control) -> bool:
 
 def _conflict(key: str, calls: str) -> KeyConflict:
     return KeyConflict(
-        f'nothing was sent: the list lacks an earlier value of the key "{key}"{calls} and has a '
-        "new one, which may be the same work; send the whole list with the additions, or give "
-        "each value its own key",
+        f'nothing was sent: the send lacks an earlier value of the key "{key}"{calls} and has a '
+        f"new one, which may be the same work; {AFTER_REPLACEMENT}",
         remedy="`flowctl show call ID` shows an earlier value",
     )

@@ -172,8 +172,8 @@ def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]
         path for path, (_, content) in files.items() if content.startswith(_SQLITE)
     ):
         yield (
-            f"functions get a copy of the database {first_of(databases)}; to share it, "
-            "list it in .gitignore, and open it by an absolute path or through Django"
+            f"the upload contains a copy of the database {first_of(databases)}; list it in "
+            ".gitignore: functions reach the real file through Django, or by an absolute path"
         )
 
 

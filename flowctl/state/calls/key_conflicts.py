@@ -6,7 +6,6 @@ own earlier sends, whatever their arguments are: they may contain the time of th
 
 from collections import defaultdict
 from collections.abc import Mapping
-from itertools import cycle
 from typing import NamedTuple
 
 from flowctl.model.calls import refused_sends
@@ -60,7 +59,7 @@ def refuse_sends(database: Database, sender: Finished) -> None:
             reasons[id_] = refused_sends.OTHER_ARGUMENTS
 
     if reasons:
-        _replace_by_letters(database, sender, reasons, {id_: id_ for id_ in reasons})
+        _replace_by_letters(database, sender, reasons, keys.first_ids(network, list(reasons)))
 
 
 def refuse_replacements(
@@ -70,18 +69,20 @@ def refuse_replacements(
 
     `uses` are the sends with keys, by the IDs of their first calls.
     """
+    values = ListValues(database)
+    network = sender.call.network
+    listed = values.keys_of_lists(network, [use for use in uses.values() if use.position is None])
+
     lists = defaultdict[CallId, list[CallId]](list)
     for id_, use in uses.items():
-        if use.position is not None:
+        if use.position is not None or use.single_id in listed:
             lists[use.single_id].append(id_)
 
     for _, ids in sorted(lists.items()):  # the order of the locks
-        if replacement := ListValues(database).admit(sender.call.network, uses[ids[0]], ids):
-            # A retry takes the place of a lacking value, so it runs only once that key is free.
-            places = dict(zip(replacement.new, cycle(replacement.lacking)))
-            reason = refused_sends.REPLACES_VALUE
-            reasons = {id_: reason.format(lacking=lacking) for id_, lacking in places.items()}
-            _replace_by_letters(database, sender, reasons, places)
+        if replacement := values.admit(network, uses[ids[0]], ids):
+            reasons = dict.fromkeys(replacement.new, refused_sends.REPLACES_VALUE)
+            first_ids = dict.fromkeys(replacement.new, refused_sends.NO_KEY)
+            _replace_by_letters(database, sender, reasons, first_ids)
 
 
 def _lacks_result(database: Database, record: _Record) -> bool:
@@ -96,11 +97,9 @@ def _replace_by_letters(
     database: Database,
     sender: Finished,
     reasons: Mapping[CallId, str],
-    holders: Mapping[CallId, CallId],
+    first_ids: Mapping[CallId, CallId],
 ) -> None:
-    """Refuse sends; a retry of each uses the key of its call in `holders`."""
-    first_of_holder = ReusedKeys(database).first_ids(sender.call.network, list(holders.values()))
-    first_ids = {id_: first_of_holder[holder] for id_, holder in holders.items()}
+    """Refuse sends; a retry of each uses the key that has its ID in `first_ids`."""
     now = database.clock.now()
     refused = [
         refused_sends.refused_send(sent, first_ids[id_], reasons[id_], sender.call.worker, now)

@@ -2,6 +2,7 @@
 
 A list may add, omit and reorder values. But if it lacks an earlier value and has a new one, the new
 one may be the same work in another spelling, or with a correction. Such a list is not admitted.
+A single send with the key of a list counts as a list of one value.
 
 Each value has the entry `list-LIST/FIRST` in `task_entry`, with the ID that a single send of the
 key gets, and the ID of the value's first call. It lasts as long as the key of that call.
@@ -29,6 +30,11 @@ _PREFIX = "list-"
 _BEFORE_FIRST = len(_PREFIX) + 32 + 1
 _ENTRY = ("network", "id", "state", "content_type", "body", "number", "at")
 _UNRUN = f'SELECT id FROM "call" WHERE id = {{0}} AND {IS_UNRUN}'
+_FIRST_ENTRY = (
+    (
+    "SELECT (SELECT MIN(id) FROM task_entry WHERE network = {0} AND id BETWEEN {1} AND {2})"
+)
+)
 _UNDER_WAY = timedelta(seconds=5)
 """For so long, an admitted value counts without a call, since its sender may not have got to it."""
 
@@ -48,8 +54,14 @@ class ListValues(Repository):
     @reading
     def has_any(self, network: str, item: KeyUse) -> bool:
         """Return whether a list with this key may have been sent."""
-        entries = TaskEntryRow.select(SQL("1")).where(*_of_list(network, item)).limit(1)
-        return bool([*self.database.rows(entries)] or self._by_position(network, item))
+        return bool(self.keys_of_lists(network, [item]) or self._by_position(network, item))
+
+    @reading
+    def keys_of_lists(self, network: str, uses: Collection[KeyUse]) -> set[CallId]:
+        """Return the `single_id` of each key for which values of a list are on record."""
+        ranges = [(network, _entry_id(use, ""), _entry_id(use, "g")) for use in uses]
+        entries = (entry for (entry,) in look_up(self.database, _FIRST_ENTRY, ranges) if entry)
+        return {CallId(entry[len(_PREFIX) : _BEFORE_FIRST - 1]) for entry in entries}
 
     @telemetry_writing
     def admit(self, network: str, item: KeyUse, ids: Sequence[CallId]) -> Replacement | None:
@@ -83,7 +95,10 @@ class ListValues(Repository):
     def admit_for_caller(
         self, network: str, item: KeyUse, ids: Sequence[CallId], *, is_whole: bool
     ) -> bool:
-        """Do the same as `admit` or `add` for a caller, which cannot read the entries."""
+        """Do the same as `admit` or `add` for a caller, which cannot read the entries.
+
+        A single send is admitted without an entry unless its key is that of a list.
+        """
         now = self.database.clock.now()
         query = "SELECT flowctl_admit_list(%s, %s, %s, %s, %s, %s)"
         values = network, item.single_id, list(ids), is_whole, micros(now), micros(now - _UNDER_WAY)

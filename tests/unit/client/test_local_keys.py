@@ -64,6 +64,10 @@ def order_later() -> None:
 def payroll(amounts: list[int]) -> None:
     charge.options(key="payroll").send_many(amounts)
 
+@app.task
+def pay_one(amount: int) -> None:
+    charge.options(key="payroll").send(amount)
+
 @dataclass(frozen=True)
 class Item:
     name: str
@@ -262,7 +266,35 @@ def test_the_replaced_value_of_a_task_fails_and_its_retry_repeats_no_work(flow, 
     (failed,) = refused(flow)
     assert "lacks an earlier value" in failed.failure.message
     retry(flow, failed)
+    retry(flow, *refused(flow))
+    assert (shop.done, len(refused(flow))) == ([1, 2], 1)
+
+
+def test_a_refused_value_never_takes_the_key_of_another(flow, shop):
+    shop.broken.add("charge")
+    shop.payroll.send([1])
+    shop.broken.clear()
+    (declined,) = flow.failures()
+    shop.payroll.send([2])
+    removed_failures.remove(flow._control, [declined])
+    flow.advance("1m")
+
+    retry(flow, *refused(flow))
+    shop.payroll.send([1, 2])
+
     assert shop.done == [1, 2]
+
+
+def test_a_single_send_with_the_key_of_a_list_must_be_one_of_its_values(flow, shop):
+    charge = shop.charge.options(key="payroll")
+    first, _ = charge.send_many([1, 2])
+
+    assert charge.send(1).id == first.id
+    with pytest.raises(KeyConflict, match="lacks an earlier value"):
+        charge.send(20)
+    shop.pay_one.send(20)
+
+    assert (shop.done, len(refused(flow))) == ([1, 2], 1)
 
 
 def test_a_value_that_was_given_up_may_be_replaced_once(flow, shop):

@@ -358,6 +358,9 @@ def test_accounts_that_read_no_inputs_send_with_keys(restricted: tuple[Flow, Flo
     for sender in (flow, owner):
         with pytest.raises(KeyConflict, match="lacks an earlier value"):
             sender.tasks.charge.options(key="list").send_many([1, 2, 30])
+        with pytest.raises(KeyConflict, match="lacks an earlier value"):
+            sender.tasks.charge.options(key="list").send(30)
+    assert owner.tasks.charge.options(key="list").send(3) == listed.send_many([3])[0]
 
     # The key of a send that the queue has refused is free.
     flow.tasks.narrow.send(1)

@@ -80,6 +80,9 @@ BEGIN
             SELECT substr(id, length(prefix) + 1) FROM task_entry WHERE network = wanted COLLATE "C"
                 AND id > prefix COLLATE "C" AND id < (prefix || 'g') COLLATE "C"
         );
+        IF cardinality(earlier) = 0 AND ids = ARRAY[list_id] THEN
+            RETURN true;
+        END IF;
         omitted := ARRAY(SELECT unnest(earlier) EXCEPT SELECT unnest(ids));
     END IF;
 
