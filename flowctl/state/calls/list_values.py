@@ -31,9 +31,7 @@ _BEFORE_FIRST = len(_PREFIX) + 32 + 1
 _ENTRY = ("network", "id", "state", "content_type", "body", "number", "at")
 _UNRUN = f'SELECT id FROM "call" WHERE id = {{0}} AND {IS_UNRUN}'
 _FIRST_ENTRY = (
-    (
     "SELECT (SELECT MIN(id) FROM task_entry WHERE network = {0} AND id BETWEEN {1} AND {2})"
-)
 )
 _UNDER_WAY = timedelta(seconds=5)
 """For so long, an admitted value counts without a call, since its sender may not have got to it."""
