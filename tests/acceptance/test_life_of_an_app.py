@@ -130,7 +130,8 @@ def remove_task(user: Reader, file: Path) -> None:
     user("pause report")
     user("send report")
     file.write_text(APP[: APP.index('@app.task(every="1d")')])
-    user("apply lived:app -y")
+    user("apply lived:app -y", fails=True)
+    user("apply lived:app -y --force")
     for line in ("ls queues", "ls calls", "ls waits"):
         user(line)
 

@@ -123,7 +123,7 @@ def test_linked_network_must_exist_and_cannot_be_deleted(
     file = shop.write(
         {"till": shop.code_processor(CODE, "step")}, ["till.step -> nowhere/price.step"]
     )
-    done = cluster.invoke("apply", str(file), "-y")
+    done = cluster.invoke("apply", str(file), "-y", "--force")  # earlier tests leave waiting work
     assert done.returncode
     assert "nowhere/price.step" in done.stderr
     assert "apply network nowhere first" in done.stderr

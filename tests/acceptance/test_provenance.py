@@ -51,8 +51,10 @@ def items(net: Stage, *words: str) -> list[dict[str, Any]]:
 
 def test_calls_are_replayed_with_the_original_or_a_new_input(cluster: Cluster) -> None:
     with stage(cluster, "again") as net:
+        processor = net.code_processor(WORK, "half", "strict", "keep", "pair")
+        processor["sockets"]["pair"] = {"join": "zip"}
         net.apply(
-            {"a": net.code_processor(WORK, "half", "strict", "keep", "pair")},
+            {"a": processor},
             [
                 "a.half -> a.keep",
                 "a.half !> a.strict",
