@@ -119,7 +119,7 @@ class PriorityBroker:
         now = self._clock.monotonic()
         try:
             with during_outage(OutageWait.NONE), within(_LOOKUP):
-                _, self._switches = self._store.queue_traits.parts()
+                _, self._switches = self._store.queue_parts.read()
         except FlowError:
             self._switches_due = now + KEPT
         else:
@@ -181,7 +181,7 @@ class PriorityBroker:
         names = [name for name in queues if name == whole_queue(name)]
         if names != [LEADER_QUEUE]:  # workers that are cut off from the database read this one
             with suppress(FlowError):
-                self._priorities, self._switches = self._store.queue_traits.parts()
+                self._priorities, self._switches = self._store.queue_parts.read()
         return {name: self._known_parts(name) for name in names}
 
     def _known_parts(self, queue: QueueName) -> list[QueueName]:

@@ -79,6 +79,7 @@ lazy from flowctl.state.networks.flows import Flows
 lazy from flowctl.state.networks.journal import Journal
 lazy from flowctl.state.networks.library import Library
 lazy from flowctl.state.networks.project_files import ProjectFiles
+lazy from flowctl.state.networks.queue_parts import QueueParts
 lazy from flowctl.state.networks.queue_traits import QueueTraits
 lazy from flowctl.state.networks.rollouts import Rollouts
 lazy from flowctl.state.networks.secret import Secrets
@@ -275,6 +276,8 @@ class Store:
     """Messages that wait for a delay or a retry."""
     rate_starts = _repository(lambda: RateStarts)
     """The last start within each slow `rate`."""
+    queue_parts = _repository(lambda: QueueParts, uses_peewee=False)
+    """The parts of queues for priorities and for changed limits."""
     queue_traits = _repository(lambda: QueueTraits)
     """The priorities and expiries that senders have used in each queue."""
     replication = _repository(lambda: Replication)

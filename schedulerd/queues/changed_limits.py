@@ -39,7 +39,7 @@ class LimitChanges:
         Raises:
             Refused: older daemons run, which would not read a successor.
         """
-        priorities, switches = self._control.store.queue_traits.parts()
+        priorities, switches = self._control.store.queue_parts.read()
         others = (priority_queue(spec.name, priority) for priority in priorities.get(spec.name, ()))
         for part in (spec.name, *others):
             queues = with_successors(part, switches)

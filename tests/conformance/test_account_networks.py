@@ -101,7 +101,7 @@ def test_two_teams_do_not_see_each_other(two: Team) -> None:
     for table in TABLES:
         query = f"SELECT t::text FROM {table} AS t"
         assert len(two.sql(OWNER, query)) >= 2 or table == "counter", table
-        if table == "token":
+        if table in ("token", "saved_folder"):
             with pytest.raises(psycopg2.errors.InsufficientPrivilege):
                 two.sql("shop_ana", query)
             continue

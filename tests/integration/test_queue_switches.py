@@ -80,7 +80,7 @@ class Site:
         return [message.id for message in self.control.broker.peek(queue or self.queue)]
 
     def is_successor_read(self) -> bool:
-        _, switches = self.control.store.queue_traits.parts()
+        _, switches = self.control.store.queue_parts.read()
         return switches[self.queue][-1].is_read
 
 
@@ -197,7 +197,7 @@ def test_commands_reach_the_messages_of_a_successor(site: Site) -> None:
     assert queues.purge(site.control, site.queue) == 2
     networks.delete(site.control, site.network, purge=True)
     assert not physical(broker).depth([site.queue, f"{site.queue}:~2"])
-    assert site.control.store.queue_traits.parts() == ({}, {})
+    assert site.control.store.queue_parts.read() == ({}, {})
 
 
 def test_a_successor_of_a_killed_scheduler_with_other_limits_gets_no_messages(site: Site) -> None:
@@ -263,4 +263,4 @@ def test_new_limits_wait_for_the_upgrade_of_older_daemons(site: Site) -> None:
     # The scheduler decides again: an older daemon may have started after the `apply`.
     with pytest.raises(Refused, match=site.queue):
         site.apply("{ttl: 1h}")
-    assert store.queue_traits.parts() == ({}, {})
+    assert store.queue_parts.read() == ({}, {})

@@ -72,8 +72,8 @@ import sys
 print(*(name for name, module in sys.modules.items() if "." not in name or not hasattr(module, "__path__")))
 print(sum(name.startswith("flowctl") for name in sys.modules))
 """
-MOST_QUERIES = 8
-"""The clock, the account, the socket and its network; two each for the schema and the revision."""
+MOST_QUERIES = 9
+"""The clock, the account, the socket, its network and the parts of queues; two each for the schema and the revision."""
 PRINT_REQUESTS = """
 from flowctl.state.db.database import Database
 

@@ -9,7 +9,6 @@ stderr names something that the archive lacks.
 It is a program so that it can run as the owner of the folder. It imports nothing from flowctl.
 """
 
-import fcntl
 import gzip
 import hashlib
 import os
@@ -25,6 +24,7 @@ from pathlib import Path
 from tempfile import NamedTemporaryFile, SpooledTemporaryFile
 from time import monotonic
 from typing import IO
+lazy import fcntl
 
 CACHE_TAG = "CACHEDIR.TAG"
 _DATABASE_HEADER = b"SQLite format 3\0"

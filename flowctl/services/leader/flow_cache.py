@@ -77,7 +77,7 @@ class FlowCache:
         processors = flows.processors()
         sockets = flows.sockets()
         plugs = flows.plugs()
-        priorities, switches = self._store.queue_traits.parts()
+        priorities, switches = self._store.queue_parts.read()
 
         consumers: dict[QueueName, tuple[str, str]] = {
             socket.queue: (socket.network, socket.processor) for socket in sockets

@@ -158,7 +158,7 @@ class RequestPasses:
             return bool(filled)
 
         # A later message has come after all earlier ones, unless its queue has several parts.
-        priorities, switches = control.store.queue_traits.parts()
+        priorities, switches = control.store.queue_parts.read()
         if any(queue in priorities or queue in switches for queue in filled):
             return True
         received_by = control.clock.now() - timedelta(seconds=self._settling)

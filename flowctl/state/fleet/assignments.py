@@ -46,7 +46,7 @@ from flowctl.state.db.tables import (
     WorkerRow,
 )
 from flowctl.state.networks.collectors import read_collectors
-from flowctl.state.networks.queue_traits import parts
+from flowctl.state.networks.queue_parts import parts
 lazy from flowctl.state.networks import flow_queries, name_changes, network_links
 
 

@@ -10,49 +10,23 @@ letters and the trash do.
 that workers consume the successor (`model/calls/queue_switches.py`).
 """
 
-import re
 from collections.abc import Sequence
 from typing import Any
 
-from flowctl.model.addresses import QueueName, first_queue, network_of, whole_queue
-from flowctl.model.calls.messages import PRIORITIES, rank_of
+from flowctl.model.addresses import QueueName, network_of, whole_queue
 from flowctl.model.calls.queue_switches import Switch
 from flowctl.model.networks.flow import Plug, Socket
 from flowctl.state.db.bulk_sql import chunks, insert_new
 from flowctl.state.db.database import Database, Repository, reading, single_statement, writing
-from flowctl.state.db.fields import micros, moment
+from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import bump_revision, delete, exactly, select
 from flowctl.state.db.tables import PlugRow, SocketRow
 from flowctl.state.db.traffic_tables import QueueTraitRow
+from flowctl.state.networks.queue_parts import parts
 lazy from flowctl.state.networks import flow_queries
 
 EXPIRES = "expires"
 _HIDDEN = "hidden"
-_SWITCH = re.compile(r"switch (?P<suffix>:[a-z]*~\d{1,6}) (?P<at>\d{1,17})")
-
-type Parts = tuple[dict[QueueName, tuple[str, ...]], dict[QueueName, list[Switch]]]
-
-
-def parts(database: Database) -> Parts:
-    """Return the priorities with a separate queue, highest first, by socket's or plug's queue.
-
-    Also returns the switches of each part that has some, oldest first.
-    """
-    rows = set(select(database, [QueueTraitRow.queue, QueueTraitRow.trait]))
-    priorities: dict[QueueName, tuple[str, ...]] = {}
-    switches: dict[QueueName, list[Switch]] = {}
-
-    for queue, trait in sorted(rows, key=lambda row: rank_of(row[1])):
-        if trait in PRIORITIES:
-            priorities[queue] = (*priorities.get(queue, ()), trait)
-        elif match := _SWITCH.fullmatch(trait):
-            is_read = (queue, f"read {match['suffix']}") in rows
-            switch = Switch(queue + match["suffix"], moment(int(match["at"])), is_read)
-            switches.setdefault(first_queue(switch.successor), []).append(switch)
-
-    for of_part in switches.values():
-        of_part.sort(key=lambda switch: switch.at)
-    return priorities, switches
 
 
 def keep_hidden(database: Database, *where: Any) -> None:
@@ -69,11 +43,6 @@ class QueueTraits(Repository):
     def priorities(self) -> dict[QueueName, tuple[str, ...]]:
         """Return the priorities with a separate queue, highest first, by queue."""
         return parts(self.database)[0]
-
-    @single_statement
-    def parts(self) -> Parts:
-        """Return the priorities and the switches of all queues."""
-        return parts(self.database)
 
     def add_switch(self, switch: Switch) -> None:
         """Record when senders change to a successor."""
