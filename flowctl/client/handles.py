@@ -10,7 +10,6 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from flowctl.base.caller_warnings import warn_caller
 from flowctl.base.clock import within
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
@@ -29,6 +28,7 @@ from flowctl.portable.formats.references import MARK
 from flowctl.portable.tasks import handles
 from flowctl.portable.tasks.handles import DeclaredTask, T_co
 from flowctl.services.calls.replies import PendingCall
+lazy from flowctl.base.caller_warnings import warn_caller
 lazy from flowctl.client import cut_warnings
 lazy from flowctl.model.calls import approvals as decisions
 lazy from flowctl.model.calls import tags as tag_model

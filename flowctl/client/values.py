@@ -21,7 +21,6 @@ from flowctl.model.calls.values import BYTES, JSON, NULL, Value
 from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.masked_originals import with_originals
-from flowctl.portable.formats.plain_json import is_changed_by_json
 from flowctl.portable.formats.references import MARK, may_have_marks
 from flowctl.portable.formats.type_marks import split
 from flowctl.portable.formats.written_numbers import (
@@ -33,6 +32,7 @@ from flowctl.portable.tasks.durations import to_delay, to_seconds
 from flowctl.portable.tasks.sending import Request
 from flowctl.services.control import Control
 lazy from flowctl.portable.converters.plain_values import dump_plain, load_plain
+lazy from flowctl.portable.formats.plain_json import is_changed_by_json
 lazy from flowctl.portable.formats.snapshots import snapshot
 lazy from flowctl.portable.formats.value_files import placeholder
 lazy from flowctl.portable.tasks.compositions import refuse_endless

@@ -73,7 +73,7 @@ print(*(name for name, module in sys.modules.items() if "." not in name or not h
 print(sum(name.startswith("flowctl") for name in sys.modules))
 """
 MOST_QUERIES = 9
-"""The clock, the account, the socket, its network and the parts of queues; two each for the schema and the revision."""
+"""The clock, the account, the socket, its network, the queues; two each for schema and revision."""
 PRINT_REQUESTS = """
 from flowctl.state.db.database import Database
 

@@ -17,6 +17,9 @@ expected a date such as "2030-01-31", got int 31
 
 from __future__ import annotations
 
+# A plain send needs none of these. Python 3.11 ignores the list.
+__lazy_modules__ = ["flowctl.portable.converters"]
+
 import re
 import reprlib
 import types

@@ -7,6 +7,9 @@ of pandas, polars and Arrow are compared cell by cell.
 
 from __future__ import annotations
 
+# A plain send needs none of these. Python 3.11 ignores the list.
+__lazy_modules__ = ["flowctl.portable.converters.table_rows"]
+
 import collections
 import dataclasses
 import math

@@ -5,6 +5,12 @@ Equal values may differ in a class, a time zone, a private attribute or an ignor
 
 from __future__ import annotations
 
+# A plain send needs none of these. Python 3.11 ignores the list.
+__lazy_modules__ = [
+    "flowctl.portable.converters",
+    "flowctl.portable.converters.time_zones",
+]
+
 from datetime import datetime, time
 from functools import lru_cache
 from typing import Any

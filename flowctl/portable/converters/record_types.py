@@ -7,6 +7,9 @@ constructor does not restore.
 
 from __future__ import annotations
 
+# A plain send needs none of these. Python 3.11 ignores the list.
+__lazy_modules__ = ["flowctl.portable.formats"]
+
 import dataclasses
 import json
 import reprlib

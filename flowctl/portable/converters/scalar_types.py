@@ -2,6 +2,12 @@
 
 from __future__ import annotations
 
+# A plain send needs none of these. Python 3.11 ignores the list.
+__lazy_modules__ = [
+    "flowctl.portable.converters.time_zones",
+    "flowctl.portable.formats",
+]
+
 import base64
 import enum
 import math

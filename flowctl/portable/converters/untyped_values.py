@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+# A plain send needs none of these. Python 3.11 ignores the list.
+__lazy_modules__ = ["flowctl.portable.formats"]
+
 import collections
 import enum
 import math

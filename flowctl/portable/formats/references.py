@@ -13,6 +13,9 @@ last.
 
 from __future__ import annotations
 
+# A plain send needs none of these. Python 3.11 ignores the list.
+__lazy_modules__ = ["flowctl.portable.formats.lifted_links"]
+
 import binascii
 import json
 import os

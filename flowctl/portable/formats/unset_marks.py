@@ -12,6 +12,9 @@ schemas and people.
 
 from __future__ import annotations
 
+# A plain send needs none of these. Python 3.11 ignores the list.
+__lazy_modules__ = ["flowctl.portable.formats.lifted_links"]
+
 import binascii
 import re
 from typing import Any
