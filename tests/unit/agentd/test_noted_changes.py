@@ -27,7 +27,7 @@ def changes(how):
 def sees(x):
     handler, timer = signal.getsignal(signal.SIGUSR1), signal.getitimer(signal.ITIMER_REAL)
     others = [socket.getdefaulttimeout(), sys.getrecursionlimit(), locale.setlocale(locale.LC_ALL)]
-    return [os.getcwd(), posix.umask(posix.umask(0o77)), dict(os.environ), str(handler), timer, *others]
+    return [os.getcwd(), posix.umask(posix.umask(0o77)), dict(os.environ), str(handler), *timer, *others]
 
 def sleeps(x): time.sleep(0.01)
 def passes(x): return [os.chdir in os.supports_fd, pickle.loads(pickle.dumps(os.chdir)) is os.chdir]
