@@ -35,9 +35,9 @@ from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.records.tagged_lines import with_tags
-lazy from flowctl.services.calls import failed_calls, failures
 lazy from flowctl.services.logs import logs, remote_logs
 lazy from flowctl.services.queues import queues
+lazy from flowctl.services.repairs import failed_calls, failures
 lazy from flowctl.services.runs import found_runs as search
 
 MAX_ROWS = 1000

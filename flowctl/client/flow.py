@@ -36,7 +36,7 @@ lazy from flowctl.model.calls.waits import Wait
 lazy from flowctl.model.listed_runs import ListedRun
 lazy from flowctl.portable.tasks.runs import DeletedCalls
 lazy from flowctl.recipe.syntax import times
-lazy from flowctl.services.calls import calls, canvases, failed_calls, failures
+lazy from flowctl.services.calls import calls, canvases
 lazy from flowctl.services.cluster import processors
 lazy from flowctl.services.local import comparisons
 lazy from flowctl.services.maintenance import database
@@ -50,14 +50,8 @@ lazy from flowctl.services.networks import (
     webhook_addresses,
 )
 lazy from flowctl.services.records import call_selectors
-lazy from flowctl.services.runs import (
-    found_runs,
-    replay_plans,
-    replay_sending,
-    run_list,
-    tagged_cancellations,
-    tagged_deletions,
-)
+lazy from flowctl.services.repairs import failed_calls, failures, replay_plans, replay_sending
+lazy from flowctl.services.runs import found_runs, run_list, tagged_cancellations, tagged_deletions
 lazy from flowctl.services.waits import waits
 
 

@@ -81,12 +81,12 @@ lazy from flowctl.services.calls import (
     argument_checks,
     calls,
     canvases,
-    handled_failures,
     outcomes,
     webhooks,
 )
 lazy from flowctl.services.local import imported_code, private_instances, run_recipe
 lazy from flowctl.services.records import keys
+lazy from flowctl.services.repairs import handled_failures
 
 _ALL = 1 << 30
 

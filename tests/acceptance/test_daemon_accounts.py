@@ -14,8 +14,8 @@ from pika.exceptions import ChannelClosedByBroker
 from flowctl.base.config.settings import load
 from flowctl.base.exit_codes import DENIED, NOT_FOUND
 from flowctl.model.ids import CallId
-from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.networks import webhook_addresses
+from flowctl.services.runs.run_progress import RunProgress
 from tests.acceptance.idle import PIDS, until_idle, until_spare
 from tests.acceptance.network_driver import Stage, stage
 from tests.servers.postgres import PostgresServer

@@ -8,7 +8,7 @@ from typing import Any, NoReturn, TypedDict
 import pytest
 
 from flowctl import App, Composition, Failure, LocalFlow
-from flowctl.services.calls import failed_calls, retry_checks, retrying
+from flowctl.services.repairs import failed_calls, retry_checks, retrying
 from flowctl.state.store import Store
 from tests.apps.scoped_app import local_flow_on
 

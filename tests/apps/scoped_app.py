@@ -12,8 +12,8 @@ import pytest
 from agentd.local import local_control
 from flowctl import App, Composition, Failure, LocalFlow
 from flowctl.model.calls.calls import Call
-from flowctl.services.calls import failed_calls, retry_checks, retrying
 from flowctl.services.local import private_instances
+from flowctl.services.repairs import failed_calls, retry_checks, retrying
 from flowctl.state.store import Store
 from tests.simulation.histories import AdministeredBroker
 

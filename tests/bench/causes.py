@@ -3,7 +3,7 @@
 from functools import partial
 from pathlib import Path
 
-from flowctl.services.calls import failed_calls, failures
+from flowctl.services.repairs import failed_calls, failures
 from tests.bench.figures import Notes
 from tests.bench.large import _connect, _databases, _open, best, history
 from tests.bench.options import Options

@@ -25,11 +25,10 @@ from flowctl.model.cluster.access import Account, Role
 from flowctl.output.render.basics import searches
 from flowctl.output.render.basics.kinds import plural_of
 from flowctl.services.access import tokens
-from flowctl.services.calls import activity
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.control import open_control
 from flowctl.services.logs import logs
-from flowctl.services.runs import run_list
+from flowctl.services.runs import activity, run_list
 from flowctl.state.db.rows import insert
 from flowctl.state.db.tables import AccountRow
 from flowctl.tui.app import CockpitOptions

@@ -12,8 +12,9 @@ from flowctl.errors import FlowError, StateDenied
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
-from flowctl.services.calls import calls, retry_checks
+from flowctl.services.calls import calls
 from flowctl.services.control import open_control
+from flowctl.services.repairs import retry_checks
 from tests.servers.postgres import PostgresServer
 from tests.support.accounts import OWNER, Team
 from tests.support.stores import apply, call, processor, shop

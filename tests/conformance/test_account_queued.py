@@ -19,9 +19,10 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import new_id
 from flowctl.output.presenters import kinds
-from flowctl.services.calls import activity, queued
+from flowctl.services.calls import queued
 from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.services.requested_queues import RequestedQueues
+from flowctl.services.runs import activity
 from flowctl.services.runs.traced_runs import RunReader
 from flowctl.tui.commands.rights import denied_actions
 from tests.servers.postgres import PostgresServer

@@ -13,9 +13,10 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.tag_requests import TagAction, TagRequest
 from flowctl.model.cluster.access import Right, Role
 from flowctl.model.ids import CallId
-from flowctl.services.calls import cancellations, restarts
+from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 from flowctl.services.records import input_search
+from flowctl.services.repairs import restarts
 from flowctl.services.runs import tag_requests, tagged_cancellations, tagged_deletions
 from flowctl.services.runs.request_passes import RequestPasses
 from flowctl.state.store import Store

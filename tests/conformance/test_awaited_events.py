@@ -15,9 +15,10 @@ from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import approvals, calls, replays
+from flowctl.services.calls import approvals, calls
 from flowctl.services.networks import sockets
 from flowctl.services.records import retention
+from flowctl.services.repairs import replays
 from flowctl.services.waits import waits
 from schedulerd.queues.queue_progress import QueueProgress
 from tests.apps.event_app import (

@@ -21,7 +21,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import open_control
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
-from flowctl.services.runs import removed_failures
+from flowctl.services.repairs import removed_failures
 from flowctl.state.store import Store
 from tests.servers.postgres import PostgresServer
 from tests.support import stores

@@ -14,16 +14,10 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.ids import alone
 from flowctl.model.states import CallStatus, Desired
-from flowctl.services.calls import (
-    calls,
-    cancellations,
-    failed_calls,
-    remedies,
-    retry_checks,
-    run_states,
-)
+from flowctl.services.calls import calls, cancellations, run_states
 from flowctl.services.control import Control
 from flowctl.services.queues import queues, unrun_calls
+from flowctl.services.repairs import failed_calls, remedies, retry_checks
 from flowctl.services.runs import run_cancellations
 from flowctl.state.calls.dropped import drop
 from flowctl.state.db.drivers import Mode

@@ -9,9 +9,10 @@ from flowctl import CallFailed, Failure, LocalFlow, parallel
 from flowctl.features.monitoring.services import checks
 from flowctl.model.calls.runs import RunStatus
 from flowctl.services import change_log
-from flowctl.services.calls import cancellations, replays, unhandled_failures
+from flowctl.services.calls import cancellations
 from flowctl.services.networks import undo as undoing
 from flowctl.services.queues import queues
+from flowctl.services.repairs import replays, unhandled_failures
 from flowctl.state.store import Store
 from tests.apps.scoped_app import (
     BROKEN,

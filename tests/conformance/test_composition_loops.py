@@ -11,7 +11,8 @@ from flowctl.output.render.calls.call_tables import summarize_run
 from flowctl.output.render.calls.callpage import call_lines
 from flowctl.output.render.calls.traces import branches
 from flowctl.planning.lineage import Lineage
-from flowctl.services.calls import cancellations, outcomes, queued, replays, results
+from flowctl.services.calls import cancellations, outcomes, queued, results
+from flowctl.services.repairs import replays
 from flowctl.state.calls import long_runs
 from flowctl.state.db.database import Database
 from flowctl.state.store import Store

@@ -14,7 +14,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.services.calls import cancellations
-from flowctl.services.runs import removed_failures
+from flowctl.services.repairs import removed_failures
 from flowctl.state.store import Store
 from tests.apps.scoped_app import (
     BROKEN,

@@ -6,7 +6,8 @@ import pytest
 
 from flowctl import App, CallFailed, LocalFlow
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, replays
+from flowctl.services.calls import calls
+from flowctl.services.repairs import replays
 from flowctl.state.store import Store
 from tests.apps.scoped_app import local_flow_on, retry
 

@@ -12,7 +12,7 @@ from flowctl.features.backup.services import backups
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.networks.limits import PartitionLimit
 from flowctl.services.networks import renaming
-from flowctl.services.runs import removed_failures
+from flowctl.services.repairs import removed_failures
 from flowctl.services.waits import waits
 from tests.apps.scoped_app import flow, retry  # noqa: F401 - a fixture
 

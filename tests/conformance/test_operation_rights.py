@@ -23,14 +23,14 @@ from flowctl.model.states import AgentStatus, CallStatus, Desired, WorkerStatus
 from flowctl.output.presenters import kinds
 from flowctl.recipe.load.parse import parse
 from flowctl.services.access import tokens
-from flowctl.services.calls import cancellations, queued, retrying
+from flowctl.services.calls import cancellations, queued
 from flowctl.services.cluster import fleet, locks, processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import network_requests, recipe_reading, recipes, renaming, undo
 from flowctl.services.operations import OPERATIONS, find
 from flowctl.services.queues import backlog, queues, trash
 from flowctl.services.records import call_changes, retention
-from flowctl.services.runs import removed_failures
+from flowctl.services.repairs import removed_failures, retrying
 from tests.servers.postgres import PostgresServer
 from tests.support import stores
 from tests.support.accounts import OWNER, Team

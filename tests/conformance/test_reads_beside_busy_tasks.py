@@ -10,10 +10,10 @@ from flowctl.model.calls.call_events import Mark
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import activity
 from flowctl.services.control import open_control
 from flowctl.services.records import stream
 from flowctl.services.records.stream import EventFilter
+from flowctl.services.runs import activity
 from tests.support.database_work import work_of
 from tests.support.stores import NOON, finished_commit
 

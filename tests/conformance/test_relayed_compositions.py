@@ -14,9 +14,10 @@ from flowctl.model.calls.canvas import Canvas
 from flowctl.model.calls.messages import RESULT_PLUG
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.planning import canvas_transaction
-from flowctl.services.calls import calls, queued, replays, retry_checks
+from flowctl.services.calls import calls, queued
 from flowctl.services.local import trials
 from flowctl.services.queues import queues, unrun_calls
+from flowctl.services.repairs import replays, retry_checks
 from flowctl.state.calls import canvas_ends
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store

@@ -21,7 +21,6 @@ from flowctl.model.cluster.evidence import evidence_of
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.states import CallStatus
 from flowctl.planning import rollout_reports, verdict
-from flowctl.services.calls import retrying, rollout_remedies
 from flowctl.services.control import Control
 from flowctl.services.networks import (
     applying,
@@ -32,6 +31,7 @@ from flowctl.services.networks import (
 )
 from flowctl.services.networks.plans import Plan
 from flowctl.services.records import commit_events
+from flowctl.services.repairs import retrying, rollout_remedies
 from flowctl.state.store import Store
 from schedulerd.rollouts import judge_all
 from tests.conformance.test_state_rollouts import (

@@ -18,8 +18,9 @@ from flowctl.output.presenters.selection import Selection
 from flowctl.output.render.basics.lines import line
 from flowctl.output.render.basics.listing import arrange, board, filter_for
 from flowctl.output.render.calls import run_lists
-from flowctl.services.calls import cancellations, remedies, replays, retry_checks, retrying
+from flowctl.services.calls import cancellations
 from flowctl.services.records import call_pages
+from flowctl.services.repairs import remedies, replays, retry_checks, retrying
 from flowctl.services.runs import run_calls, run_list, run_loader
 from flowctl.services.runs.traced_runs import RunReader
 from flowctl.state.records import tags

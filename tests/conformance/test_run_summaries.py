@@ -8,7 +8,7 @@ from flowctl import App, LocalFlow, Retry, parallel
 from flowctl.model.ids import new_id
 from flowctl.output.presenters import kinds
 from flowctl.portable.tasks.run_summaries import Parts
-from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.runs.run_progress import RunProgress
 from flowctl.state.store import Store
 from tests.apps.scoped_app import (
     BROKEN,

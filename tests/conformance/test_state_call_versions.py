@@ -15,7 +15,6 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Role
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.changes.diff import with_edited
-from flowctl.services.calls.repeating import Repeat
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import (
@@ -28,7 +27,8 @@ from flowctl.services.networks import (
     versions,
 )
 from flowctl.services.records.call_selectors import selecting
-from flowctl.services.runs import replay_plans, replay_sending
+from flowctl.services.repairs import replay_plans, replay_sending
+from flowctl.services.repairs.repeating import Repeat
 from flowctl.state.store import Store, open_store
 from tests.conformance.test_state_embedded_networks import billing, user
 from tests.conformance.test_state_released import RELEASED

@@ -40,12 +40,12 @@ from flowctl.services.calls import (
 from flowctl.services.calls.outcomes import on_record
 from flowctl.services.calls.replies import PendingCall, Requester, to_pending_call
 from flowctl.services.calls.results import RecordedCall
-from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control, open_control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.networks import networks, renaming, undo
 from flowctl.services.queues import backlog, queues, trash
 from flowctl.services.queues.unrun_calls import destination_of, end_orphaned
+from flowctl.services.runs.run_progress import RunProgress
 from flowctl.state.store import Store
 from schedulerd.queues import unrun_calls
 from tests.servers.postgres import PostgresServer

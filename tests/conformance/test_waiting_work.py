@@ -9,12 +9,13 @@ import pytest
 from flowctl.base.config.settings import load
 from flowctl.errors import Refused
 from flowctl.model.calls.messages import SendOptions
-from flowctl.services.calls import calls, cancellations, failed_calls, failures, retrying
+from flowctl.services.calls import calls, cancellations
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import applying, recipes, release_checks, restoring
 from flowctl.services.networks.recipe_reading import Recipe, from_values
 from flowctl.services.queues import queues
 from flowctl.services.queues.unrun_calls import end_orphaned
+from flowctl.services.repairs import failed_calls, failures, retrying
 from flowctl.state.store import Store
 from tests.support import stores
 

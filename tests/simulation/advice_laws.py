@@ -19,7 +19,8 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import earlier_replays, failed_calls, run_states
+from flowctl.services.calls import run_states
+from flowctl.services.repairs import earlier_replays, failed_calls
 from flowctl.services.runs.run_waits import WaitReader
 from tests.simulation.compositions import Failed
 from tests.simulation.graph import Flow

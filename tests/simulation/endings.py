@@ -14,18 +14,18 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import JSON
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import (
-    calls,
+from flowctl.services.calls import calls
+from flowctl.services.control import Control
+from flowctl.services.queues import cancelled_runs, queues
+from flowctl.services.repairs import (
     failed_calls,
     handled_failures,
+    removed_failures,
     repeating,
     retry_checks,
     retrying,
     unhandled_failures,
 )
-from flowctl.services.control import Control
-from flowctl.services.queues import cancelled_runs, queues
-from flowctl.services.runs import removed_failures
 from tests.simulation.laws import Violation
 from tests.simulation.records import dead_letters
 from tests.simulation.trial import Trial

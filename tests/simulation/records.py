@@ -21,18 +21,13 @@ from flowctl.model.cluster.event_documents import EventDocument
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import FailureGroup
 from flowctl.portable.tasks.run_summaries import RunSummary
-from flowctl.services.calls import (
-    calls,
-    failures,
-    handled_failures,
-    run_summaries,
-    unhandled_failures,
-)
-from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.calls import calls, run_summaries
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.records import events, stream
+from flowctl.services.repairs import failures, handled_failures, unhandled_failures
 from flowctl.services.runs import found_runs
+from flowctl.services.runs.run_progress import RunProgress
 from tests.simulation import values
 from tests.simulation.graph import Node
 from tests.simulation.trial import Trial

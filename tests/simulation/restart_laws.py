@@ -15,9 +15,10 @@ from flowctl.client.values import payload
 from flowctl.errors import Refused
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, replays, run_summaries
+from flowctl.services.calls import calls, run_summaries
 from flowctl.services.networks import sockets
 from flowctl.services.records import send_warnings
+from flowctl.services.repairs import replays
 from tests.simulation import programs, values
 from tests.simulation.combined_grammar import draw_combined
 from tests.simulation.compositions import Failed

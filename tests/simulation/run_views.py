@@ -11,10 +11,10 @@ from flowctl.errors import CallFailed, NotFound, Refused
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import Match
 from flowctl.services.calls import results
-from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.runs import found_runs, run_results
+from flowctl.services.runs.run_progress import RunProgress
 from tests.simulation import values
 
 WAIT, RESULT, FIND = VIEWS = ("wait run", "run_result", "find")

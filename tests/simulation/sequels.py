@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, cancellations, replays, run_summaries
+from flowctl.services.calls import calls, cancellations, run_summaries
 from flowctl.services.records import retention, tags
+from flowctl.services.repairs import replays
 from tests.simulation import influence, request_laws
 from tests.simulation.functions import Attempt
 from tests.simulation.graph import Send

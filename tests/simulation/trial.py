@@ -19,16 +19,7 @@ from flowctl.model.networks.schedule import Overlap, Schedule
 from flowctl.model.states import CallStatus
 from flowctl.recipe.load import validate
 from flowctl.recipe.load.combinations import SECOND_LIST
-from flowctl.services.calls import (
-    approvals,
-    calls,
-    cancellations,
-    failed_calls,
-    keyed_schedules,
-    retry_checks,
-    retrying,
-    schedules,
-)
+from flowctl.services.calls import approvals, calls, cancellations, keyed_schedules, schedules
 from flowctl.services.control import Control
 from flowctl.services.networks import (
     embedded_recipes,
@@ -38,6 +29,7 @@ from flowctl.services.networks import (
     waiting_work,
 )
 from flowctl.services.records import tags
+from flowctl.services.repairs import failed_calls, retry_checks, retrying
 from flowctl.services.runs import run_cancellations
 from flowctl.services.sources.planned_code import Origin
 from flowctl.services.waits import joins

@@ -13,9 +13,9 @@ from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import Match
 from flowctl.portable.tasks.run_summaries import RunSummary
 from flowctl.services.calls import approvals, run_summaries
-from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.queues import queues
 from flowctl.services.runs import found_runs
+from flowctl.services.runs.run_progress import RunProgress
 from flowctl.services.waits import waits
 from tests.simulation import influence
 from tests.simulation.laws import Claims, Violation, unmet

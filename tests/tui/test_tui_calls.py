@@ -10,8 +10,8 @@ from flowctl.model.calls.inputs import StoredInput, keep
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import failed_calls
 from flowctl.services.queues import queues
+from flowctl.services.repairs import failed_calls
 from tests.support import stores
 from tests.support.command import Command
 from tests.support.screen import Home, Screen, shop

@@ -11,8 +11,10 @@ from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.output.render.calls.activity import failure_lines
 from flowctl.output.render.calls.failures import explanation_text
-from flowctl.services.calls import activity, cancellations, failed_calls, failures
+from flowctl.services.calls import cancellations
 from flowctl.services.queues import queues
+from flowctl.services.repairs import failed_calls, failures
+from flowctl.services.runs import activity
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.widgets.textual_internals import cells
 from tests.support import stores

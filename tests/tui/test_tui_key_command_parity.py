@@ -34,7 +34,7 @@ from flowctl.output.render.basics.listing import board
 from flowctl.output.render.basics.table import builtin
 from flowctl.output.render.calls.failures import failures as failures_view
 from flowctl.services import change_log
-from flowctl.services.calls import cancellations, failures
+from flowctl.services.calls import cancellations
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import (
@@ -46,6 +46,7 @@ from flowctl.services.networks import (
     undo,
 )
 from flowctl.services.queues import queues, trash
+from flowctl.services.repairs import failures
 from flowctl.state.calls.settlements import Repair, Settlement
 from flowctl.tui.core.actions import Action
 from flowctl.tui.core.targets import Target

@@ -7,8 +7,8 @@ import pytest
 
 from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
-from flowctl.services.calls.failing_lines import failing_line
 from flowctl.services.cluster import processors
+from flowctl.services.repairs.failing_lines import failing_line
 from tests.support import stores
 from tests.support.editors import confirm_draft
 from tests.support.screen import Home, Screen

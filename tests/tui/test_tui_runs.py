@@ -11,9 +11,10 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.run_queries import RunFilter
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import cancellations, replays
+from flowctl.services.calls import cancellations
 from flowctl.services.calls.approvals import decide
 from flowctl.services.queues import queues
+from flowctl.services.repairs import replays
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.views import run_list

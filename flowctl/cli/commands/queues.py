@@ -32,10 +32,10 @@ from flowctl.output.render.basics.message_bodies import pretty
 from flowctl.output.render.networks.flow_tables import queues as queue_table
 from flowctl.services.control import Control
 from flowctl.services.queues.cancelled_runs import describe_left_out
-lazy from flowctl.services.calls import handled_failures
 lazy from flowctl.services.cluster import health
 lazy from flowctl.services.queues import queues
 lazy from flowctl.services.queues import trash as bins
+lazy from flowctl.services.repairs import handled_failures
 lazy from flowctl.services.waits import blocked_messages
 
 app = command_app(group=True)

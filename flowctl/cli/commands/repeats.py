@@ -60,31 +60,33 @@ from flowctl.output.render.calls.call_tables import errors as errors_view
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.formats.written_numbers import rewrite
 from flowctl.recipe.syntax.times import moment
-from flowctl.services.calls.failed_calls import Choice
-from flowctl.services.calls.repeating import Repeat
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import edit_text as in_editor
 from flowctl.services.records.call_selectors import selecting
+from flowctl.services.repairs.failed_calls import Choice
+from flowctl.services.repairs.repeating import Repeat
 from flowctl.services.values.edited_inputs import with_marks
 lazy from flowctl.base.text import texts
 lazy from flowctl.output.render.calls.failures import explanation_text, explanations
 lazy from flowctl.output.render.calls.replay_plans import plan_document, plan_text
-lazy from flowctl.services.calls import (
-    calls,
+lazy from flowctl.services.calls import calls, left_calls
+lazy from flowctl.services.local import reproductions
+lazy from flowctl.services.networks import sockets
+lazy from flowctl.services.repairs import (
     earlier_replays,
     failed_calls,
     failures,
     handled_failures,
-    left_calls,
     remedies,
+    removed_failures,
     repeating,
+    replay_plans,
+    replay_sending,
     replays,
     retry_checks,
     retrying,
 )
-lazy from flowctl.services.local import reproductions
-lazy from flowctl.services.networks import sockets
-lazy from flowctl.services.runs import removed_failures, replay_plans, replay_sending, run_calls
+lazy from flowctl.services.runs import run_calls
 
 _MAX_SELECTED = 100_000
 """The most failed calls that `retry` and `rm` select with filters."""

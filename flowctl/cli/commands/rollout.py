@@ -14,8 +14,8 @@ from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.output.render.networks.rollouts import rollout_sheet
 from flowctl.planning.rollout_reports import sentence
 from flowctl.recipe.syntax.times import seconds
-lazy from flowctl.services.calls import rollout_remedies
 lazy from flowctl.services.networks import rollouts
+lazy from flowctl.services.repairs import rollout_remedies
 
 app = command_app(group=True)
 

@@ -36,8 +36,9 @@ from flowctl.output.render.basics.table import Document, builtin
 from flowctl.output.render.calls.traces import trace_document, trace_text
 from flowctl.output.render.calls.waterfall import terminal_lines
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import calls, queued, replays, run_states
+lazy from flowctl.services.calls import calls, queued, run_states
 lazy from flowctl.services.records import call_selectors, separate_runs, tags
+lazy from flowctl.services.repairs import replays
 lazy from flowctl.services.runs import traced_runs
 lazy from flowctl.services.waits import waits
 

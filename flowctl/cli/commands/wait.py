@@ -22,15 +22,16 @@ from flowctl.output.presenters import kinds
 from flowctl.output.render.basics.kinds import address
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services import waiting
-from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.calls.stalled_calls import StallWatch
 from flowctl.services.control import Control
 from flowctl.services.object_names import words
+from flowctl.services.runs.run_progress import RunProgress
 lazy from flowctl.planning.rollout_reports import sentence
-lazy from flowctl.services.calls import calls, queued, remedies, rollout_remedies
+lazy from flowctl.services.calls import calls, queued
 lazy from flowctl.services.cluster import health, processors
 lazy from flowctl.services.networks import networks, rollouts
 lazy from flowctl.services.queues import backlog, queues
+lazy from flowctl.services.repairs import remedies, rollout_remedies
 
 app = command_app()
 

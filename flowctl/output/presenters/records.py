@@ -30,8 +30,9 @@ from flowctl.output.render.calls.traces import separate_runs_text, trace_documen
 from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-lazy from flowctl.services.calls import calls, earlier_replays, queued, run_states, run_summaries
+lazy from flowctl.services.calls import calls, queued, run_states, run_summaries
 lazy from flowctl.services.records import call_pages, events, input_search, separate_runs, tags
+lazy from flowctl.services.repairs import earlier_replays
 lazy from flowctl.services.waits import waits
 
 _EVENTS = 100

@@ -3,9 +3,9 @@
 from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.table import Sheet, Table
 from flowctl.output.render.networks.rollouts import rollout_sheet, rollouts
-from flowctl.services.calls.rollout_remedies import remedy
 from flowctl.services.control import Control
 from flowctl.services.networks.rollouts import find, list_rollouts
+from flowctl.services.repairs.rollout_remedies import remedy
 
 
 def _rollouts(control: Control, which: Selection) -> Table:

@@ -59,9 +59,9 @@ from flowctl.services.outages import committing, needing_database, sending
 lazy from flowctl.recipe.syntax import expression
 lazy from flowctl.services import object_names
 lazy from flowctl.services.calls import publishing
-lazy from flowctl.services.calls.restarts import plan as plan_restart
 lazy from flowctl.services.networks import sockets
 lazy from flowctl.services.records import canvas_keys, keys, repeated_keys, send_warnings
+lazy from flowctl.services.repairs.restarts import plan as plan_restart
 
 if TYPE_CHECKING:
     from flowctl.state.calls.restarted_keys import RestartPlan

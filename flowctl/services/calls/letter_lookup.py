@@ -15,8 +15,8 @@ from flowctl.model.calls.messages import (
 )
 from flowctl.services.control import Control
 lazy from flowctl.services import waiting
-lazy from flowctl.services.calls import repeating
 lazy from flowctl.services.queues import queues, stored_calls
+lazy from flowctl.services.repairs import repeating
 
 LETTER_TIMEOUT = 15.0
 """Seconds to wait for a dead letter.

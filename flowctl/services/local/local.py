@@ -44,10 +44,10 @@ from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.local.prompt_marker import RunningTime
 from flowctl.services.local.run_recipe import RunResults
-lazy from flowctl.services.calls import repeating
 lazy from flowctl.services.local import run_recipe
 lazy from flowctl.services.networks import recipe_reading, sockets
 lazy from flowctl.services.queues import backlog
+lazy from flowctl.services.repairs import repeating
 
 _STDERR = 2
 _POLL = 0.1

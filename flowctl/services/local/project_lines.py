@@ -10,8 +10,8 @@ from msgspec import structs
 from flowctl.model.networks.flow import Socket, Source
 from flowctl.recipe.load.tasks import module_files
 from flowctl.services.networks.recipe_files import FileChange
-lazy from flowctl.services.calls import failing_lines
 lazy from flowctl.services.networks import recipe_reading
+lazy from flowctl.services.repairs import failing_lines
 
 
 class ProjectLine(NamedTuple):

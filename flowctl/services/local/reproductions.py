@@ -24,8 +24,8 @@ from flowctl.portable.formats.references import full_size
 from flowctl.recipe.load.layer_names import split_layer_names
 from flowctl.services.control import Control
 from flowctl.services.values.payloads import self_contained
-lazy from flowctl.services.calls import repeating
 lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.repairs import repeating
 
 MOST_BYTES = 4 << 20
 """Of an input in a test, with its large values."""

@@ -29,17 +29,11 @@ from flowctl.services.local.local import Capture
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.networks.typed_inputs import with_arguments
 from flowctl.services.values.payloads import self_contained
-lazy from flowctl.services.calls import (
-    calls,
-    queued,
-    repeating,
-    reported_failures,
-    run_inputs,
-    schedules,
-)
+lazy from flowctl.services.calls import calls, queued, run_inputs, schedules
 lazy from flowctl.services.local import local, private_instances, started_runs
 lazy from flowctl.services.queues import queues
 lazy from flowctl.services.records import call_tags, events
+lazy from flowctl.services.repairs import repeating, reported_failures
 
 TIME_LIMIT = 60.0
 """Seconds that a trial run may take."""

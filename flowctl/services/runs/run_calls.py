@@ -11,8 +11,9 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.tags import Selector
 from flowctl.model.ids import CallId
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import approvals, failed_calls, run_states
+lazy from flowctl.services.calls import approvals, run_states
 lazy from flowctl.services.records import call_descent, call_selectors
+lazy from flowctl.services.repairs import failed_calls
 
 _MOST = 100_000
 

@@ -16,7 +16,7 @@ from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.control import Control
 lazy from flowctl.planning import tagged_calls
 lazy from flowctl.services.calls import calls, cancellations, run_states
-lazy from flowctl.services.runs import removed_failures
+lazy from flowctl.services.repairs import removed_failures
 
 
 def cancel_run(control: Control, name: str) -> Cancelled:

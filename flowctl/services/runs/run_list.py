@@ -31,9 +31,10 @@ from flowctl.model.listed_runs import ListedRun
 from flowctl.model.summaries import RunRow
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-lazy from flowctl.services.calls import earlier_replays, failed_calls, run_summaries
+lazy from flowctl.services.calls import run_summaries
 lazy from flowctl.services.networks import sockets
 lazy from flowctl.services.records import call_pages, events, tags
+lazy from flowctl.services.repairs import earlier_replays, failed_calls
 lazy from flowctl.services.runs import queued_runs, run_waits, unstarted_runs
 
 MOST_APPROVALS = 100

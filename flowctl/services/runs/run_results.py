@@ -11,11 +11,12 @@ from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
-from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
+from flowctl.services.runs.run_progress import RunProgress
 from flowctl.services.waiting import ConditionState
-lazy from flowctl.services.calls import calls, reported_failures, run_states
+lazy from flowctl.services.calls import calls, run_states
 lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.repairs import reported_failures
 
 
 class RunEnd:

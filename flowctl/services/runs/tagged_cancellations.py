@@ -26,12 +26,12 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 lazy from flowctl.planning import tagged_calls
-lazy from flowctl.services.calls import calls, cancellations, confirmations, failed_calls
+lazy from flowctl.services.calls import calls, cancellations, confirmations
 lazy from flowctl.services.records import call_descent, send_warnings, tags
+lazy from flowctl.services.repairs import failed_calls, removed_failures
 lazy from flowctl.services.runs import (
     later_steps,
     queued_item_tags,
-    removed_failures,
     run_cancellations,
     sibling_steps,
     tag_requests,

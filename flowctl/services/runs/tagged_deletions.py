@@ -31,17 +31,11 @@ from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 lazy from flowctl.planning import passed_tags, tagged_calls
 lazy from flowctl.services import change_log
-lazy from flowctl.services.calls import retry_checks
 lazy from flowctl.services.networks import renamed_queues
 lazy from flowctl.services.queues import backlog, stored_calls
 lazy from flowctl.services.records import call_changes, call_descent, send_warnings, tags
-lazy from flowctl.services.runs import (
-    queued_item_tags,
-    related_calls,
-    removed_failures,
-    tag_requests,
-    unstarted_runs,
-)
+lazy from flowctl.services.repairs import removed_failures, retry_checks
+lazy from flowctl.services.runs import queued_item_tags, related_calls, tag_requests, unstarted_runs
 lazy from flowctl.services.values import collection
 
 SETTLING_TIMEOUT = 5.0

@@ -28,10 +28,10 @@ from flowctl.tui.core.plan_lines import plan_lines
 from flowctl.tui.core.scale_staging import is_scalable
 from flowctl.tui.core.targets import Target
 lazy from flowctl.services import deletions, operations
-lazy from flowctl.services.calls import handled_failures
 lazy from flowctl.services.cluster import drains, fleet, health, socket_pauses
 lazy from flowctl.services.networks import restoring
 lazy from flowctl.services.queues import queues
+lazy from flowctl.services.repairs import handled_failures
 
 Report = Callable[[Control, Target, Any], str]
 """Describes what an operation did to a target; the last argument is what the operation returned."""

@@ -12,12 +12,12 @@ from typing import NamedTuple
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.causes import Explanation
-from flowctl.services.calls.failures import ErrorKind
 from flowctl.services.control import Control
+from flowctl.services.repairs.failures import ErrorKind
 from flowctl.tui.core.background_reads import FeedReading
 from flowctl.tui.core.selector_terms import Selectors
 from flowctl.tui.core.view import View
-lazy from flowctl.services.calls import failures
+lazy from flowctl.services.repairs import failures
 
 _LIFETIME = timedelta(minutes=2)
 _GROWTH = 1.25

@@ -33,17 +33,19 @@ from flowctl.tui.core.protocols import ViewScreen
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import View
 from flowctl.tui.widgets.prompt import Question
-lazy from flowctl.services.calls import (
-    calls,
+lazy from flowctl.services.calls import calls
+lazy from flowctl.services.repairs import (
     earlier_replays,
     handled_failures,
     remedies,
+    removed_failures,
     repeating,
+    replay_plans,
+    replay_sending,
     replays,
     retry_checks,
     retrying,
 )
-lazy from flowctl.services.runs import removed_failures, replay_plans, replay_sending
 
 DEPTHS = (300, 1_000, 3_000, 10_000)
 """The number of calls that are read; it grows when the user scrolls down or filters."""

@@ -30,7 +30,8 @@ from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.textview import TextView
 from flowctl.tui.core.view_history import PAGED, ViewLocation
 from flowctl.tui.views.queued import find
-lazy from flowctl.services.calls import calls, failures, queued
+lazy from flowctl.services.calls import calls, queued
+lazy from flowctl.services.repairs import failures
 
 _LEAST_ROWS = 4
 _NESTED = ("spec", "source", "resources", "sockets", "processors", "plugs")

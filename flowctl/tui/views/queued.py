@@ -21,8 +21,8 @@ from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
-lazy from flowctl.services.calls import handled_failures
 lazy from flowctl.services.queues import queues
+lazy from flowctl.services.repairs import handled_failures
 
 ROWS = 200
 """The maximum number of messages that are listed, oldest first."""

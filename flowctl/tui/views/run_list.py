@@ -52,8 +52,8 @@ from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.views.calls import retry_all
 lazy from flowctl.output.render.calls import run_lists
-lazy from flowctl.services.calls import handled_failures, retry_checks
 lazy from flowctl.services.networks import task_names
+lazy from flowctl.services.repairs import handled_failures, retry_checks
 lazy from flowctl.services.runs import run_calls, run_cancellations, run_list
 
 ROWS = 200

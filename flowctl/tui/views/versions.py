@@ -5,18 +5,18 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.output.render.basics.lines import Line
 from flowctl.planning.rollout_reports import sentence
-from flowctl.services.calls.failed_calls import Choice
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
+from flowctl.services.repairs.failed_calls import Choice
 from flowctl.tui.core.actions import Action, Effect, Group, change, command
 from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
 from flowctl.tui.views.calls import retry_all
-lazy from flowctl.services.calls import failed_calls, handled_failures
 lazy from flowctl.services.networks import rollouts
+lazy from flowctl.services.repairs import failed_calls, handled_failures
 
 _MOST_RETRIED = 100_000
 

@@ -8,7 +8,7 @@ import pytest
 from flowctl import App, Composition, Failure, LocalFlow, parallel
 from flowctl.cli.frame.session import Session
 from flowctl.errors import Refused
-from flowctl.services.calls import failed_calls, retry_checks, retrying
+from flowctl.services.repairs import failed_calls, retry_checks, retrying
 from flowctl.services.runs import tagged_cancellations
 from tests.support.advice import run_command
 

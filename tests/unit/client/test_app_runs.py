@@ -9,8 +9,8 @@ import pytest
 
 from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
-from flowctl.services.calls import failed_calls
-from flowctl.services.runs import found_runs, removed_failures, tag_requests
+from flowctl.services.repairs import failed_calls, removed_failures
+from flowctl.services.runs import found_runs, tag_requests
 from tests.apps.billing_app import (
     BROKEN,
     DONE,

@@ -9,9 +9,10 @@ from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.model.calls.runs import RunStatus
 from flowctl.output.render.calls.cancellations import describe_cancellation
-from flowctl.services.calls import cancellations, failed_calls, run_states
+from flowctl.services.calls import cancellations, run_states
 from flowctl.services.cluster import locks
 from flowctl.services.queues import queues
+from flowctl.services.repairs import failed_calls
 from flowctl.services.runs import run_cancellations, tagged_cancellations
 from tests.apps.scoped_app import (
     BROKEN,

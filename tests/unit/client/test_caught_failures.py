@@ -16,17 +16,15 @@ from flowctl.output.render.basics.table import builtin
 from flowctl.output.render.calls.call_tables import calls as calls_table
 from flowctl.output.render.calls.call_tables import failure_text
 from flowctl.output.render.calls.cancellations import cancelled_call, describe_cancellation
-from flowctl.services.calls import (
-    calls,
-    cancellations,
+from flowctl.services.calls import calls, cancellations, run_states
+from flowctl.services.queues import queues
+from flowctl.services.repairs import (
     failed_calls,
     replays,
     retry_checks,
     retrying,
-    run_states,
     unhandled_failures,
 )
-from flowctl.services.queues import queues
 from flowctl.services.runs import found_runs, run_cancellations
 from flowctl.state.calls.silent_failures import _MAY_BE_SILENT
 from flowctl.tui.core.targets import Target

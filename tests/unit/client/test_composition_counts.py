@@ -10,11 +10,12 @@ from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.runs import RunStatus
 from flowctl.output.render.calls import paths
 from flowctl.output.render.calls.traces import trace_text
-from flowctl.services.calls import calls, failed_calls, failures, retry_checks, retrying
-from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.calls import calls
 from flowctl.services.networks import networks
 from flowctl.services.records import call_selectors
-from flowctl.services.runs import found_runs, replay_plans
+from flowctl.services.repairs import failed_calls, failures, replay_plans, retry_checks, retrying
+from flowctl.services.runs import found_runs
+from flowctl.services.runs.run_progress import RunProgress
 from tests.unit.client.test_local_compositions import flow, repair, shop
 
 __all__ = ["flow", "shop"]

@@ -6,7 +6,8 @@ from msgspec import structs
 from flowctl import LocalFlow
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import Payload
-from flowctl.services.calls import calls, failed_calls, retrying
+from flowctl.services.calls import calls
+from flowctl.services.repairs import failed_calls, retrying
 from tests.unit.client.local_recipes import failure_types, waiting, write
 
 CODE = """

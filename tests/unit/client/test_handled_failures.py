@@ -14,15 +14,15 @@ from flowctl.features.monitoring.services import checks
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Payload, SendOptions
-from flowctl.services.calls import (
-    calls,
-    cancellations,
+from flowctl.services.calls import calls, cancellations
+from flowctl.services.repairs import (
     failed_calls,
     handled_failures,
+    removed_failures,
+    replay_plans,
     retrying,
     unhandled_failures,
 )
-from flowctl.services.runs import removed_failures, replay_plans
 
 app = App("docs")
 

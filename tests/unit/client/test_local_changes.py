@@ -3,8 +3,8 @@
 import pytest
 
 from flowctl import LocalFlow
-from flowctl.services.calls import failed_calls, retrying
 from flowctl.services.networks import recipes
+from flowctl.services.repairs import failed_calls, retrying
 from tests.unit.client.local_recipes import failure_types, read, waiting, write
 
 CODE = """

@@ -25,16 +25,10 @@ from flowctl.features.monitoring.services import flow_graphs
 from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.calls.call_totals import totals_of
 from flowctl.model.cluster.retention import Age
-from flowctl.services.calls import (
-    calls,
-    cancellations,
-    failed_calls,
-    retry_checks,
-    retrying,
-)
-from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.calls import calls, cancellations
 from flowctl.services.records import retention
-from flowctl.services.runs import removed_failures
+from flowctl.services.repairs import failed_calls, removed_failures, retry_checks, retrying
+from flowctl.services.runs.run_progress import RunProgress
 from flowctl.state.calls import canvas_ends
 from tests.apps.composing_app import SOURCE
 

@@ -13,17 +13,12 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import (
-    calls,
-    cancellations,
-    failed_calls,
-    retry_checks,
-    retrying,
-)
-from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.calls import calls, cancellations
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
-from flowctl.services.runs import removed_failures, tagged_cancellations
+from flowctl.services.repairs import failed_calls, removed_failures, retry_checks, retrying
+from flowctl.services.runs import tagged_cancellations
+from flowctl.services.runs.run_progress import RunProgress
 from flowctl.services.waits import waits
 from tests.unit.client.local_recipes import waiting, write
 from tests.unit.client.test_local_gathers import repair

@@ -8,7 +8,8 @@ import yaml
 from flowctl import LocalFlow
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, failed_calls, replays, retrying
+from flowctl.services.calls import calls
+from flowctl.services.repairs import failed_calls, replays, retrying
 from tests.unit.client.local_recipes import waiting, write
 
 CODE = """

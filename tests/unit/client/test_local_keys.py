@@ -19,9 +19,9 @@ from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.cluster.retention import Age
 from flowctl.model.ids import call_ids
 from flowctl.portable.formats.fingerprints import Fingerprint, fingerprint
-from flowctl.services.calls import calls, replays, retrying
+from flowctl.services.calls import calls
 from flowctl.services.records import retention
-from flowctl.services.runs import removed_failures
+from flowctl.services.repairs import removed_failures, replays, retrying
 
 APP = """
 from dataclasses import dataclass, field

@@ -16,12 +16,12 @@ from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.cluster.retention import Age
 from flowctl.model.networks.waits import Delay
 from flowctl.services import deletions
-from flowctl.services.calls import canvases, failed_calls, replays
+from flowctl.services.calls import canvases
 from flowctl.services.calls.calls import CancelledKey
 from flowctl.services.networks import undo
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
-from flowctl.services.runs import removed_failures
+from flowctl.services.repairs import failed_calls, removed_failures, replays
 from tests.simulation.histories import AdministeredBroker
 from tests.support import stores
 from tests.unit.client.local_recipes import failure_types, waiting, write

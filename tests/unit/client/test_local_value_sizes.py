@@ -14,7 +14,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.tags import tags_text
 from flowctl.model.calls.values import Value
-from flowctl.services.calls import repeating
+from flowctl.services.repairs import repeating
 
 SIZES = (1_000, 100_000, 1_500_000)
 """An input in the record of its failure, one only in its message, and a stored one."""

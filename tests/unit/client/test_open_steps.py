@@ -9,11 +9,12 @@ from flowctl.errors import Refused
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.states import Desired
 from flowctl.output.render.calls.traces import trace_text
-from flowctl.services.calls import calls, replays, retrying
+from flowctl.services.calls import calls
 from flowctl.services.cluster import socket_pauses
 from flowctl.services.networks import network_edits, waiting_work
 from flowctl.services.queues import queues, unrun_calls
-from flowctl.services.runs import found_runs, removed_failures, run_cancellations
+from flowctl.services.repairs import removed_failures, replays, retrying
+from flowctl.services.runs import found_runs, run_cancellations
 from flowctl.services.waits import waits
 from tests.unit.client.test_local_compositions import ledger, shop
 

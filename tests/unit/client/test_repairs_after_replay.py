@@ -5,8 +5,8 @@ from contextlib import suppress
 import pytest
 
 from flowctl import parallel
-from flowctl.services.calls import failed_calls
 from flowctl.services.calls.calls import CancelledKey
+from flowctl.services.repairs import failed_calls
 from tests.apps.billing_app import (
     BROKEN,
     DONE,

@@ -12,9 +12,10 @@ from flowctl import Handle, LocalFlow
 from flowctl.errors import InvalidInput, Refused
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId
-from flowctl.services.calls import failed_calls, publishing, replays, retrying
+from flowctl.services.calls import publishing
 from flowctl.services.queues import backlog
 from flowctl.services.records import call_changes
+from flowctl.services.repairs import failed_calls, replays, retrying
 from flowctl.state.calls.failed_work import FailedWork, Finding, Work
 from flowctl.state.store import open_store
 from tests.apps.billing_app import (

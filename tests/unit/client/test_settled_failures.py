@@ -14,10 +14,11 @@ import pytest
 from flowctl import Handle, LocalFlow
 from flowctl.errors import FlowError, Refused
 from flowctl.model.calls.messages import SendOptions
-from flowctl.services.calls import calls, failed_calls, replays, retry_checks, retrying
+from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.records import send_warnings, tags
+from flowctl.services.repairs import failed_calls, replays, retry_checks, retrying
 from flowctl.state import schema
 from flowctl.state.store import open_store
 from tests.apps.billing_app import (

@@ -15,9 +15,10 @@ from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.model.states import CallStatus
 from flowctl.planning.placement import plan
 from flowctl.services import change_log
-from flowctl.services.calls import backfills, handled_failures, schedules
+from flowctl.services.calls import backfills, schedules
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.queues import queues
+from flowctl.services.repairs import handled_failures
 from flowctl.services.runs import run_cancellations
 from schedulerd.fleet.fleet_health import write_health
 from schedulerd.schedules.cron import LONGEST, Cron

@@ -12,9 +12,9 @@ from flowctl.model.calls.values import Value
 from flowctl.output.render.calls.call_tables import body_text
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.formats.unset_marks import UNSET, unmarked
-from flowctl.services.calls import replays
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
+from flowctl.services.repairs import replays
 from flowctl.services.values.edited_inputs import with_marks
 from tests.support.stores import apply, finished_commit, shop
 

@@ -6,10 +6,9 @@ from flowctl.errors import NotFound
 from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import failed_calls, retry_checks, retrying
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
-from flowctl.services.runs import removed_failures
+from flowctl.services.repairs import failed_calls, removed_failures, retry_checks, retrying
 from tests.support.stores import apply, finished_commit, ids, outgoing, shop
 
 

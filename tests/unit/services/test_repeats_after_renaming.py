@@ -5,11 +5,10 @@ import pytest
 from flowctl.model.calls.messages import Failure, Payload
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import failed_calls, replays, retrying
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
-from flowctl.services.runs import removed_failures
+from flowctl.services.repairs import failed_calls, removed_failures, replays, retrying
 from tests.support.stores import apply, finished_commit, outgoing, processor, shop
 
 

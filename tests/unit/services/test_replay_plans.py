@@ -18,12 +18,12 @@ from flowctl.model.networks.flow import Join, PlugSpec
 from flowctl.model.states import CallStatus
 from flowctl.output.render.calls.replay_plans import plan_text
 from flowctl.portable.tasks.derived_ids import sent_id
-from flowctl.services.calls import failed_calls, publishing, replays
+from flowctl.services.calls import publishing
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
-from flowctl.services.runs import replay_plans, replay_sending
+from flowctl.services.repairs import failed_calls, replay_plans, replay_sending, replays
 from tests.support.stores import NOON, apply, call, message, shop
 
 FAILED = {"status": CallStatus.FAILED, "failure": Failure(type="KeyError", message="pot")}

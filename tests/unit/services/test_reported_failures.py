@@ -16,12 +16,11 @@ from flowctl.model.calls.messages import INCOMPLETE, Failure, Outgoing, Payload
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.placement import Create
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import failed_calls, retrying
-from flowctl.services.calls.failed_calls import Choice
 from flowctl.services.control import Control
 from flowctl.services.networks import recipe_reading, recipes
 from flowctl.services.queues import queues
-from flowctl.services.runs import removed_failures
+from flowctl.services.repairs import failed_calls, removed_failures, retrying
+from flowctl.services.repairs.failed_calls import Choice
 from tests.support import stores
 
 RECIPE = """\

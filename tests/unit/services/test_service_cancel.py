@@ -16,16 +16,10 @@ from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.networks.flow import Track
 from flowctl.model.states import CallStatus
 from flowctl.output.render.calls.cancellations import cancelled_call, describe_cancellation
-from flowctl.services.calls import (
-    calls,
-    cancellations,
-    confirmations,
-    queued,
-    retrying,
-    run_summaries,
-)
+from flowctl.services.calls import calls, cancellations, confirmations, queued, run_summaries
 from flowctl.services.control import Control, open_control
 from flowctl.services.records import keys
+from flowctl.services.repairs import retrying
 from flowctl.services.runs import run_cancellations
 from tests.support.advice import run_command
 from tests.support.cancellation_keys import stored_keys

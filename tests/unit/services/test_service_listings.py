@@ -14,10 +14,10 @@ from flowctl.output.presenters import kinds
 from flowctl.output.presenters.selection import Selection
 from flowctl.output.render.basics.table import Table
 from flowctl.services import change_log
-from flowctl.services.calls import failed_calls
-from flowctl.services.calls.failed_calls import Choice
 from flowctl.services.control import Control
 from flowctl.services.records import call_pages
+from flowctl.services.repairs import failed_calls
+from flowctl.services.repairs.failed_calls import Choice
 from tests.support.stores import NOON, finished_commit
 
 COUNT, ROWS = 23, 5

@@ -16,18 +16,12 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.services import waiting
-from flowctl.services.calls import (
-    cancellations,
-    failed_calls,
-    letter_lookup,
-    retry_checks,
-    retrying,
-)
-from flowctl.services.calls.failed_calls import Choice
+from flowctl.services.calls import cancellations, letter_lookup
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.records import call_pages
-from flowctl.services.runs import removed_failures
+from flowctl.services.repairs import failed_calls, removed_failures, retry_checks, retrying
+from flowctl.services.repairs.failed_calls import Choice
 from flowctl.state.calls.settlements import Repair, Settlement
 from tests.support.stores import NOON, apply, finished_commit, message, outgoing, shop
 

@@ -8,11 +8,11 @@ from msgspec.structs import replace
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, Track
 from flowctl.model.states import CallStatus
-from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
 from flowctl.services.networks import undo
 from flowctl.services.queues import queues
 from flowctl.services.runs import run_cancellations
+from flowctl.services.runs.run_progress import RunProgress
 from tests.support.executor_harness import Still
 from tests.support.stores import apply, finished_commit, outgoing, processor, shop
 

@@ -14,10 +14,11 @@ from flowctl.model.calls.tags import Tag
 from flowctl.model.ids import RunId, alone, new_id
 from flowctl.model.states import CallStatus
 from flowctl.planning import tagged_calls
-from flowctl.services.calls import cancellations, replays, retrying
-from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
-from flowctl.services.runs import found_runs, removed_failures, tagged_cancellations
+from flowctl.services.repairs import removed_failures, replays, retrying
+from flowctl.services.runs import found_runs, tagged_cancellations
+from flowctl.services.runs.run_progress import RunProgress
 from tests.support import stores
 from tests.support.cancellation_keys import stored_keys
 from tests.support.stores import NOON

@@ -43,9 +43,9 @@ from flowctl.tui.views.source import SourceView
 from flowctl.tui.widgets.code_panel import CodePanel, Page, Remark
 from flowctl.tui.widgets.panels import Chooser
 lazy from flowctl.features.editor.services import code_files
-lazy from flowctl.services.calls import failing_lines
 lazy from flowctl.services.local import project_lines
 lazy from flowctl.services.networks import sockets
+lazy from flowctl.services.repairs import failing_lines
 
 _WITHOUT_CODE = frozenset({"network", "plug", "schedule", "deployment"})
 _SAVING = "flowctl dev applies the file when you save it."

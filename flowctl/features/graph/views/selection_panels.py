@@ -40,8 +40,9 @@ from flowctl.tui.core.explanations import Explanations, ShownError
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.tile_reads import TileFeed
 lazy from flowctl.features.monitoring.services import metrics
-lazy from flowctl.services.calls import activity, failures
 lazy from flowctl.services.cluster import fleet
+lazy from flowctl.services.repairs import failures
+lazy from flowctl.services.runs import activity
 
 _MINUTES = 5.0
 _LEAST_CODE = 4

@@ -39,10 +39,10 @@ from flowctl.model.networks.schedule import Catchup
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning.rates import DepthHistory, seconds_until_full
 from flowctl.planning.schedule import next_due
-from flowctl.services.calls.rollout_remedies import has_calls_to_retry
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows
 from flowctl.services.leader.snapshot import Snapshot, SnapshotReader
+from flowctl.services.repairs.rollout_remedies import has_calls_to_retry
 lazy from flowctl.features.alerts.services import alerts
 lazy from flowctl.features.monitoring.rules import backup_findings
 lazy from flowctl.features.monitoring.services import certificates, checks, task_failures

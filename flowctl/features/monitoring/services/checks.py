@@ -68,12 +68,13 @@ lazy from flowctl.features.monitoring.services import (
 )
 lazy from flowctl.planning import findings, liveness, load_findings, rollout_reports, socket_state
 lazy from flowctl.services.access import accounts
-lazy from flowctl.services.calls import remedies, run_states, unhandled_failures
+lazy from flowctl.services.calls import run_states
 lazy from flowctl.services.cluster import extensions, fleet, health, obstacles
 lazy from flowctl.services.editing.library import find_outdated
 lazy from flowctl.services.networks import unfinished_removals
 lazy from flowctl.services.networks.outdated_copies import check as check_outdated_copies
 lazy from flowctl.services.queues import queues
+lazy from flowctl.services.repairs import remedies, unhandled_failures
 lazy from flowctl.services.waits import blocked_messages
 
 _LONG_TRANSACTION = 60.0

@@ -35,17 +35,17 @@ from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.views.calls import retry_all
 lazy from flowctl.output.render.calls import failed_call
-lazy from flowctl.services.calls import (
-    activity,
-    earlier_replays,
-    failures,
-    handled_failures,
-    left_calls,
-)
+lazy from flowctl.services.calls import left_calls
 lazy from flowctl.services.networks import task_names
 lazy from flowctl.services.queues import queues
 lazy from flowctl.services.records import tags
-lazy from flowctl.services.runs import removed_failures
+lazy from flowctl.services.repairs import (
+    earlier_replays,
+    failures,
+    handled_failures,
+    removed_failures,
+)
+lazy from flowctl.services.runs import activity
 
 _NAMED_MESSAGES = 3
 

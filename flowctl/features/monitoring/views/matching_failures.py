@@ -9,8 +9,8 @@ from flowctl.model.calls.calls import Call
 from flowctl.output.render.basics.listing import board, filter_for
 from flowctl.output.render.calls.failures import failures as table
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import earlier_replays, failures
 lazy from flowctl.services.records import tags
+lazy from flowctl.services.repairs import earlier_replays, failures
 
 
 def matching_calls(control: Control, failed: Sequence[Call], terms: str, shown: str) -> list[Call]:

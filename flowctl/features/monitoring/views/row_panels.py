@@ -25,8 +25,8 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
 from flowctl.tui.views.details import sheet_lines
 lazy from flowctl.features.monitoring.services import metrics
-lazy from flowctl.services.calls import activity
 lazy from flowctl.services.cluster import fleet
+lazy from flowctl.services.runs import activity
 
 _SHOWN = ("messages", "waiting", "duration", "cpu", "memory", "usage", "load")
 

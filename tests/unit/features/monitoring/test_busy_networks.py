@@ -18,8 +18,8 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.cluster.charts import Traffic, bucket_of
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import activity
 from flowctl.services.queues import queues
+from flowctl.services.runs import activity
 from flowctl.state.calls import recent_failures
 from tests.support.database_work import work_of
 from tests.support.stores import NOON, apply, finished_commit, shop

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from flowctl.features.monitoring.services import status
 from flowctl.services.control import Control
-from flowctl.services.runs import removed_failures
+from flowctl.services.repairs import removed_failures
 from tests.support.canvases import launch_commit, segment, step
 from tests.unit.features.monitoring.jobs.test_reminders import Leader
 

@@ -16,15 +16,14 @@ from flowctl.model.states import CallStatus
 from flowctl.planning.tagged_calls import may_run
 from flowctl.services.control import Control
 lazy from flowctl.planning import socket_state
-lazy from flowctl.services.calls import (
+lazy from flowctl.services.calls import queued, run_states
+lazy from flowctl.services.cluster import health
+lazy from flowctl.services.repairs import (
     earlier_replays,
     failed_calls,
-    queued,
     reported_failures,
     retry_checks,
-    run_states,
 )
-lazy from flowctl.services.cluster import health
 lazy from flowctl.services.waits import waits
 
 _RESTORE = "restore the removed task, or the message if `flowctl queue trash` lists it"

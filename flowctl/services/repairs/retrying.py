@@ -35,23 +35,20 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import Socket
 from flowctl.planning.canvas import at
 from flowctl.services.calls.letter_lookup import DeadLetters
-from flowctl.services.calls.repeating import Repeat
 from flowctl.services.control import Control
 from flowctl.services.queues.letter_origins import origin_finder
-lazy from flowctl.services.calls import (
+from flowctl.services.repairs.repeating import Repeat
+lazy from flowctl.services.calls import left_calls, letter_lookup, publishing, schedules
+lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.queues import backlog, cancelled_runs, queues
+lazy from flowctl.services.records import call_changes
+lazy from flowctl.services.repairs import (
     earlier_replays,
-    left_calls,
-    letter_lookup,
-    publishing,
     repeating,
     replaced_inputs,
     reported_failures,
     retry_checks,
-    schedules,
 )
-lazy from flowctl.services.networks import renamed_queues
-lazy from flowctl.services.queues import backlog, cancelled_runs, queues
-lazy from flowctl.services.records import call_changes
 
 
 def retry(

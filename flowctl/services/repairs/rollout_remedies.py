@@ -8,7 +8,7 @@ from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.services.control import Control
 from flowctl.services.records.call_selectors import selecting
 lazy from flowctl.planning import rollout_reports
-lazy from flowctl.services.calls import failed_calls, retry_checks
+lazy from flowctl.services.repairs import failed_calls, retry_checks
 
 _EXAMINED = 200
 """The newest failures of a canary among which one that can be retried is sought."""

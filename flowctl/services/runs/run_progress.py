@@ -20,10 +20,11 @@ from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.calls.stalled_calls import ProcessorKeys, StallWatch
 from flowctl.services.control import Control
 from flowctl.services.waiting import ConditionState
-lazy from flowctl.services.calls import remedies, run_states, run_summaries
+lazy from flowctl.services.calls import run_states, run_summaries
 lazy from flowctl.services.cluster import health
 lazy from flowctl.services.networks import renamed_queues
 lazy from flowctl.services.queues import queues
+lazy from flowctl.services.repairs import remedies
 
 _MANY_CALLS = 1000
 _PAUSE_PER_CALL = 50e-6

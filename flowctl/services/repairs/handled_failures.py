@@ -15,9 +15,9 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.networks.flow import Plug, PlugKind
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import earlier_replays, overlapping_retries
 lazy from flowctl.services.networks import renamed_queues
 lazy from flowctl.services.queues import queues
+lazy from flowctl.services.repairs import earlier_replays, overlapping_retries
 
 
 def handlers(control: Control, calls: Sequence[Call]) -> list[tuple[Call, Plug]]:

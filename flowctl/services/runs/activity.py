@@ -11,9 +11,9 @@ from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL
 from flowctl.model.summaries import Activity, FailedCall, LatestFailure
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import failed_calls
 lazy from flowctl.services.networks import versions
 lazy from flowctl.services.records import tags
+lazy from flowctl.services.repairs import failed_calls
 
 CALLS = 60
 """The number of latest calls that are read."""

@@ -15,12 +15,12 @@ from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import FailureGroup
 from flowctl.planning.causes.explaining import compare
-from flowctl.services.calls.failed_calls import ErrorCount
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-lazy from flowctl.services.calls import failed_calls
+from flowctl.services.repairs.failed_calls import ErrorCount
 lazy from flowctl.services.queues import backlog
 lazy from flowctl.services.records import call_pages
+lazy from flowctl.services.repairs import failed_calls
 
 ALL = 100_000
 """The limit where all failures of a group are requested."""

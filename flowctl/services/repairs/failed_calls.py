@@ -27,10 +27,11 @@ from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-lazy from flowctl.services.calls import left_calls, repeating
+lazy from flowctl.services.calls import left_calls
 lazy from flowctl.services.networks import sockets
 lazy from flowctl.services.queues import backlog, queues
 lazy from flowctl.services.records import call_pages, tags
+lazy from flowctl.services.repairs import repeating
 
 
 class Choice(Struct, frozen=True, kw_only=True):

@@ -14,17 +14,12 @@ from flowctl.errors import (
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.runs import replayed_text
-from flowctl.services.calls.reported_failures import Advice
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import (
-    earlier_replays,
-    letter_lookup,
-    repeating,
-    replays,
-    reported_failures,
-)
+from flowctl.services.repairs.reported_failures import Advice
+lazy from flowctl.services.calls import letter_lookup
 lazy from flowctl.services.networks import renamed_queues
 lazy from flowctl.services.queues import cancelled_runs
+lazy from flowctl.services.repairs import earlier_replays, repeating, replays, reported_failures
 
 
 def refuse_named(control: Control, calls: Sequence[Call], *, is_edited: bool) -> None:

@@ -21,17 +21,12 @@ from flowctl.model.ids import CallId, child_call_id
 from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
-from flowctl.services.calls.repeating import Repeat
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import (
-    repeat_events,
-    repeating,
-    reported_failures,
-    retrying,
-    schedules,
-)
+from flowctl.services.repairs.repeating import Repeat
+lazy from flowctl.services.calls import schedules
 lazy from flowctl.services.queues import queues
 lazy from flowctl.services.records import call_changes, call_descent, call_pages
+lazy from flowctl.services.repairs import repeat_events, repeating, reported_failures, retrying
 
 _MESSAGES_PER_BATCH = 200
 """Fewer are sent at once if they are large."""

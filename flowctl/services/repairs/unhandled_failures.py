@@ -13,7 +13,7 @@ from flowctl.model.calls.messages import REMOVED
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.cuts import Bounded, bounded
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import (
+lazy from flowctl.services.repairs import (
     earlier_replays,
     failed_calls,
     handled_failures,

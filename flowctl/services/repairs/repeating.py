@@ -34,9 +34,10 @@ from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import publishing, replaced_inputs
+lazy from flowctl.services.calls import publishing
 lazy from flowctl.services.networks import renamed_queues
 lazy from flowctl.services.queues import backlog, queues
+lazy from flowctl.services.repairs import replaced_inputs
 
 _GIVE_INPUT = "give it with --input"
 _HIDDEN_LINK_WARNING = (

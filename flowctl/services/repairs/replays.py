@@ -1,6 +1,6 @@
 """Replays a call: runs it again as a new run, which refers to the old run.
 
-`retrying.py` runs a failed call again within its run, and `runs/replay_plans.py` plans the replay
+`retrying.py` runs a failed call again within its run, and `replay_plans.py` plans the replay
 of many calls.
 """
 
@@ -22,19 +22,18 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
-from flowctl.services.calls.repeating import Repeat
-from flowctl.services.calls.reported_failures import Advice
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import (
-    canvases,
+from flowctl.services.repairs.repeating import Repeat
+from flowctl.services.repairs.reported_failures import Advice
+lazy from flowctl.services.calls import canvases, schedules
+lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.records import call_descent
+lazy from flowctl.services.repairs import (
     earlier_replays,
     repeating,
     replaced_inputs,
     reported_failures,
-    schedules,
 )
-lazy from flowctl.services.networks import renamed_queues
-lazy from flowctl.services.records import call_descent
 
 
 def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat:

@@ -22,19 +22,19 @@ from flowctl.model.networks.flow import Processor, Track
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.services.runs.replay_effects import Followers, JoinEffects, RunBatch, read_runs
+from flowctl.services.repairs.replay_effects import Followers, JoinEffects, RunBatch, read_runs
 from flowctl.state.calls.settlements import Repair, Settlement
-lazy from flowctl.services.calls import (
+lazy from flowctl.services.calls import letter_lookup
+lazy from flowctl.services.records import call_descent, call_pages, call_selectors
+lazy from flowctl.services.repairs import (
     earlier_replays,
     handled_failures,
-    letter_lookup,
     repeat_events,
     repeating,
     replays,
     reported_failures,
     retry_checks,
 )
-lazy from flowctl.services.records import call_descent, call_pages, call_selectors
 
 MOST_CALLS = 100_000
 """Calls that one plan may select."""

@@ -22,17 +22,17 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.waits import JoinMode
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import (
+lazy from flowctl.services.calls import letter_lookup
+lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.queues import backlog, unrun_calls
+lazy from flowctl.services.records import call_changes, call_descent
+lazy from flowctl.services.repairs import (
     earlier_replays,
     failed_calls,
-    letter_lookup,
     repeating,
     reported_failures,
     retry_checks,
 )
-lazy from flowctl.services.networks import renamed_queues
-lazy from flowctl.services.queues import backlog, unrun_calls
-lazy from flowctl.services.records import call_changes, call_descent
 
 
 class _SocketLetters(NamedTuple):

@@ -6,7 +6,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.error_locations import frames_of
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import failed_calls
+lazy from flowctl.services.repairs import failed_calls
 
 INLINE = r"<(?:code of .+|processor code)>"
 """Matches the file name of code in a recipe, also that of earlier releases."""

@@ -1,0 +1,1 @@
+"""Failures and their repairs: retrying, replaying, restarting and giving up."""
