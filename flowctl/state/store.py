@@ -43,6 +43,7 @@ lazy from flowctl.state.calls.list_keys import ListKeys
 lazy from flowctl.state.calls.list_values import ListValues
 lazy from flowctl.state.calls.open_canvases import OpenCanvases
 lazy from flowctl.state.calls.outbox import Outbox
+lazy from flowctl.state.calls.parked import ParkedMessages
 lazy from flowctl.state.calls.part_counts import PartCounts
 lazy from flowctl.state.calls.partitions import Partitions
 lazy from flowctl.state.calls.rate_starts import RateStarts
@@ -157,6 +158,8 @@ class Traffic:
     """Queues in which messages of 0.6.0 may wait."""
     outbox = _repository(lambda: Outbox)
     """Messages that the broker has not confirmed."""
+    parked = _repository(lambda: ParkedMessages)
+    """Dead letters, the trash, and messages without a consumer."""
     joins = _repository(lambda: Joins)
     """Values that wait in joins and gathers."""
     left_values = _repository(lambda: LeftValues)

@@ -194,6 +194,12 @@ def put_back(database: Database, messages: Sequence[Outgoing]) -> list[Outgoing]
     return [sent for sent in back if not sent.delay]
 
 
+def put_again(database: Database, messages: Sequence[Outgoing]) -> list[Outgoing]:
+    """Do as `put_back` for messages that were parked, and count them in their runs again."""
+    run_rows.open_calls(database, messages)
+    return put_back(database, messages)
+
+
 def put_due(database: Database, timers: Sequence[Timer]) -> list[Timer]:
     """Write the messages of deleted timers, as `put_back` does; return those to publish now."""
     unconfirmed = _unconfirmed_keys(database, [timer.outgoing for timer in timers])

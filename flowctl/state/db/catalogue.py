@@ -865,6 +865,28 @@ TIMER = Declaration(
     messages=Messages("message_id"),
 )
 
+PARKED_MESSAGE = Declaration(
+    table=traffic_tables.ParkedMessageRow,
+    network=InFullName("queue"),
+    names={"queue": Name.QUEUE},
+    payloads=Payloads(("message", "digest")),  # a short value can be guessed from its digest
+    rights=Rights(
+        reads="operate",
+        writes={
+            "read": "SELECT (message_id, queue, place, run_id)",
+            "operate": "INSERT, DELETE",
+            "agent": "INSERT",
+            "scheduler": "SELECT, INSERT, DELETE",
+        },
+    ),
+    renaming=_AS_MESSAGES,
+    deletion=_AS_MESSAGES,
+    retention=_HAS_NO_AGE,
+    backup=Backup.RESTORED,
+    page=_LARGE_ROWS,
+    messages=Messages("message_id"),
+)
+
 _STAYS_WITH_QUEUE = Kept("The rows describe a queue of the broker, and are deleted with it.")
 QUEUE_TRAIT = Declaration(
     table=traffic_tables.QueueTraitRow,

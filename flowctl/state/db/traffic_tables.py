@@ -252,6 +252,20 @@ class TimerRow(Table):
         primary_key = CompositeKey("message_id", "attempt", "queue")
 
 
+class ParkedMessageRow(Table):
+    """Dead letters, the trash, and messages without a consumer; `place` is their order."""
+
+    message_id = TextField()
+    queue = TextField()
+    digest = TextField()
+    place = BigIntegerField()
+    run_id = TextField()
+    message = JsonColumn(Message)
+
+    class Meta:
+        primary_key = CompositeKey("message_id", "queue", "digest")
+
+
 class QueueTraitRow(Table):
     """What is known of the messages in a queue: a priority, `expires`, `hidden` or a switch."""
 

@@ -1,0 +1,238 @@
+"""Parked messages: those that no worker receives until a user, or their task, brings them back.
+
+A row has the name of a queue as users know it:
+
+| queue | messages |
+|---|---|
+| `shop.price.total.dead` | dead letters |
+| `shop.price.total.trash.1f0c55e2` | those of one purge |
+| `shop.unroutable` | those whose plug was removed on their way |
+| `shop.price.total` | those of a removed socket or plug |
+
+A row is written in the transaction that records why it is parked, and leaves through the outbox.
+Copies of a message, as a crash leaves them, share one row. Two sends with one ID have two rows.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from hashlib import blake2b
+from typing import Any
+
+from peewee import SQL, Tuple, fn
+
+from flowctl.model.addresses import QueueName, is_dead
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.ids import CallId
+from flowctl.state.db.bulk_sql import Row, chunks, insert_new, look_up
+from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
+from flowctl.state.db.fields import encode, micros
+from flowctl.state.db.rows import among, delete, select
+from flowctl.state.db.traffic_tables import CallRow, ParkedMessageRow
+lazy from flowctl.state.calls import outbox
+
+PAGE = 500
+"""Rows that are read or changed in one transaction."""
+
+_COLUMNS = ("message_id", "queue", "digest", "place", "run_id", "message")
+_ORDER = (ParkedMessageRow.place, ParkedMessageRow.message_id)
+_LAST_PLACE = (
+    "SELECT queue, place FROM parked_message WHERE queue = {0} ORDER BY place DESC LIMIT 1"
+)
+_COUNT = "SELECT queue, COUNT(*) FROM parked_message WHERE queue = {0} GROUP BY queue"
+_OF_CALL = "SELECT place, message_id, queue, message FROM parked_message WHERE message_id = {0}"
+_QUEUES_OF_CALL = "SELECT place, message_id, queue FROM parked_message WHERE message_id = {0}"
+_OF_RUN = "SELECT place, message_id, queue FROM parked_message WHERE run_id = {0}"
+_LAST_CHARACTER = "\U0010ffff"
+
+_decode = ParkedMessageRow.message.python_value
+
+
+class ParkedMessages(Repository):
+    """Parked messages, by call and by queue. Only methods that return messages read payloads."""
+
+    @idempotent_writing
+    def add(self, messages: Sequence[Outgoing]) -> None:
+        """Park messages at the end of their queues; one that is there keeps its place."""
+        park(self.database, messages)
+
+    # By call
+
+    @reading
+    def find(self, ids: Iterable[str]) -> list[Outgoing]:
+        """Return all parked messages of these calls with their queues, oldest first."""
+        rows = sorted(look_up(self.database, _OF_CALL, _looks(ids)))
+        return [Outgoing(queue=queue, message=_decode(stored)) for _, _, queue, stored in rows]
+
+    def letters(self, ids: Iterable[str]) -> dict[CallId, Outgoing]:
+        """Return the latest dead letter of each of these calls that has one, oldest first."""
+        return {sent.message.id: sent for sent in self.find(ids) if is_dead(sent.queue)}
+
+    @reading
+    def queues_of(self, ids: Iterable[str]) -> list[tuple[CallId, QueueName]]:
+        """Return the call and the queue of each parked message of these calls, oldest first."""
+        rows = sorted(look_up(self.database, _QUEUES_OF_CALL, _looks(ids)))
+        return [(id_, queue) for _, id_, queue in rows]
+
+    def letter_queues(self, ids: Iterable[str]) -> dict[CallId, QueueName]:
+        """Return the queue of the dead letter of each of these calls that has one."""
+        return {id_: queue for id_, queue in self.queues_of(ids) if is_dead(queue)}
+
+    @reading
+    def letters_of_runs(self, run_ids: Iterable[str]) -> dict[CallId, QueueName]:
+        """Return the calls of these runs that have a dead letter, with its queue."""
+        rows = sorted(look_up(self.database, _OF_RUN, _looks(run_ids)))
+        return {id_: queue for _, id_, queue in rows if is_dead(queue)}
+
+    @writing
+    def delete_letters(self, ids: Sequence[str]) -> set[CallId]:
+        """Delete the dead letters of these calls, and return the calls that had one.
+
+        Of two transactions that delete a letter, only one gets its ID.
+        """
+        by_queue: dict[QueueName, list[CallId]] = {}
+        for id_, queue in self.queues_of(ids):
+            if is_dead(queue):
+                by_queue.setdefault(queue, []).append(id_)
+
+        row = ParkedMessageRow
+        return {
+            id_
+            for queue, named in sorted(by_queue.items())
+            for chunk in chunks(sorted(named))
+            for (id_,) in self._delete([row.message_id], *self._named(queue, chunk))
+        }
+
+    @writing
+    def send_letters(self, messages: Sequence[Outgoing]) -> list[Outgoing]:
+        """Replace the dead letters of these calls by these messages; return those to publish.
+
+        A message whose letter is gone is omitted: another command has taken it. Call this in the
+        transaction that reopens the records. The messages are in the outbox, flagged as repeats.
+        """
+        taken = self.delete_letters([sent.message.id for sent in messages])
+        return self.send([sent for sent in messages if sent.message.id in taken])
+
+    @writing
+    def send(self, messages: Sequence[Outgoing]) -> list[Outgoing]:
+        """Write taken messages to the outbox as repeats, and return those to publish."""
+        return outbox.put_again(self.database, [sent.as_repeat() for sent in messages])
+
+    # By queue
+
+    @reading
+    def queues(self) -> list[QueueName]:
+        """Return the sorted names of the queues that have rows; each costs one step in an index."""
+        column = ParkedMessageRow.queue
+        names: list[QueueName] = []
+        last = ""
+        while rows := select(self.database, [column], column > last, order=[column], limit=1):
+            last = rows[0][0]
+            names.append(last)
+        return names
+
+    @reading
+    def counts(self, queues: Iterable[QueueName]) -> dict[QueueName, int]:
+        """Return the number of rows of each of these queues that has any."""
+        return dict(look_up(self.database, _COUNT, _looks(queues)))
+
+    @reading
+    def ids(self, queue: QueueName, limit: int = 0) -> list[CallId]:
+        """Return the calls of all messages of a queue, or of the first `limit`, oldest first."""
+        row = ParkedMessageRow
+        where = row.queue == queue
+        rows = select(self.database, [row.message_id], where, order=_ORDER, limit=limit or None)
+        return [id_ for (id_,) in rows]
+
+    @reading
+    def ids_beginning(self, queue: QueueName, prefix: str) -> list[CallId]:
+        """Return the sorted calls in a queue whose IDs begin with a text."""
+        row = ParkedMessageRow
+        in_range = row.message_id >= prefix, row.message_id <= prefix + _LAST_CHARACTER
+        rows = select(self.database, [row.message_id, row.queue], *in_range)
+        return sorted({id_ for id_, name in rows if name == queue})
+
+    @reading
+    def unrecorded(self, queue: QueueName) -> list[CallId]:
+        """Return the calls in a queue that have no record, oldest first; this reads all its IDs."""
+        row = ParkedMessageRow
+        has_record = fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.id == row.message_id))
+        query = row.select(row.message_id).where(row.queue == queue, ~has_record)
+        return [id_ for (id_,) in self.database.rows(query.order_by(*_ORDER))]
+
+    def messages(self, queue: QueueName, limit: int, offset: int = 0) -> list[Message]:
+        """Return messages of a queue, oldest first."""
+        return [message for *_, message in self._page(queue, None, limit, offset)]
+
+    def pages(self, queue: QueueName) -> Iterator[list[Message]]:
+        """Yield all messages of a queue in batches, oldest first."""
+        last = None
+        while page := self._page(queue, last, PAGE, 0):
+            yield [message for *_, message in page]
+            last = page[-1][:-1]
+
+    @reading
+    def _page(self, queue: QueueName, after: Row | None, limit: int, offset: int) -> list[Row]:
+        where = [ParkedMessageRow.queue == queue]
+        if after:
+            where.append(Tuple(*_ORDER) > Tuple(*after))
+
+        fields = (*_ORDER, ParkedMessageRow.message)
+        return select(self.database, fields, *where, order=_ORDER, limit=limit, offset=offset)
+
+    @writing
+    def take(self, queue: QueueName, ids: Sequence[str]) -> list[Message]:
+        """Delete the messages of up to `PAGE` calls from a queue, and return them, oldest first.
+
+        Call this in the transaction that stores what becomes of them.
+        """
+        fields = (*_ORDER, ParkedMessageRow.message)
+        rows = self._delete(fields, *self._named(queue, ids))
+        return [_decode(stored) for _, _, stored in sorted(rows)]
+
+    def clear(self, queue: QueueName) -> int:
+        """Delete all messages of a queue without ending their calls; return their number."""
+        count = 0
+        while deleted := self._clear_page(queue):
+            count += deleted
+        return count
+
+    @writing
+    def _clear_page(self, queue: QueueName) -> int:
+        ids = self.ids(queue, PAGE)
+        return delete(self.database, ParkedMessageRow, *self._named(queue, ids)) if ids else 0
+
+    def _named(self, queue: QueueName, ids: Sequence[str]) -> list[Any]:
+        # The concatenation keeps the planner from reading the index of the whole queue.
+        row = ParkedMessageRow
+        return [among(self.database, row.message_id, ids), row.queue.concat("") == queue]
+
+    def _delete(self, fields: Sequence[Any], *where: Any) -> list[Row]:
+        """Delete rows, and return some of their columns as they are stored."""
+        query = ParkedMessageRow.delete().where(*where).returning(*fields)
+        return list(self.database.execute(*self.database.write(query)).fetchall())
+
+
+def park(database: Database, messages: Sequence[Outgoing]) -> None:
+    """Write messages at the end of their queues, in the present transaction."""
+    last_places = dict(look_up(database, _LAST_PLACE, _looks(sent.queue for sent in messages)))
+    # The time orders the messages of different queues, and the last place hides a slow clock.
+    first = max([micros(database.clock.now()), *last_places.values()]) + 1
+
+    rows = [
+        (message.id, sent.queue, _digest(message), place, message.run_id, encode(message))
+        for place, sent in enumerate(messages, first)
+        for message in (sent.message,)
+    ]
+    # Sorted, so that transactions lock the rows in the same order.
+    insert_new(database, "parked_message", _COLUMNS, sorted(rows))
+
+
+def _digest(message: Message) -> str:
+    """Return what is the same in all copies of a message, and differs between sends of its ID."""
+    sent_at = micros(message.sent_at) if message.sent_at else 0
+    digest = blake2b(f"{message.attempt} {sent_at} {message.argument} ".encode(), digest_size=8)
+    digest.update(message.body)
+    return digest.hexdigest()
+
+
+def _looks(keys: Iterable[str]) -> list[Row]:
+    return [(key,) for key in set(keys)]
