@@ -63,8 +63,10 @@ def test_values_wait_for_their_partners_under_the_new_name(cluster: Cluster) -> 
             lambda: sum(pile.count for pile in control.store.traffic.joins.piles("joins")) == 3,
             "wait",
         )
-        net.command("rename", "processor", "b", "sum")
-        cluster.flowctl("rename", "network", "joins", "sums", "--wait", "--timeout", "180s")
+        net.command("rename", "processor", "b", "sum", "--force")
+        cluster.flowctl(
+            "rename", "network", "joins", "sums", "--force", "--wait", "--timeout", "180s"
+        )
         moved = Stage(cluster, control, "sums")
         moved.send("a.gated", [10, 20, 30])
         calls = moved.wait_for_finished("sum.pair", 3)

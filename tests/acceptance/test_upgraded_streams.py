@@ -54,6 +54,6 @@ def test_its_stream_continues_and_its_canvas_runs(
         assert net.executions() == ["1", "2", "3", "7", "7"]
         assert "limit: {concurrency: 1}" in net.command("export")
         cluster.flowctl("backup", str(tmp_path / "backup"))
-        net.command("rename", "processor", "p", "q")
+        net.command("rename", "processor", "p", "q", "--force")
         net.command("undo")
         assert "no effect on a canvas" in cluster.invoke("plan", str(recipe)).stderr

@@ -282,9 +282,9 @@ def test_a_place_is_kept_under_a_new_name(shop: LocalFlow, task: Any, renamed: s
     user = shop._control.for_user("cli", "flowctl")
     network, processor = renamed.split(".")
     if network == "orders":
-        renaming.rename_processor(user, "orders/tasks", processor)
+        renaming.rename_processor(user, "orders/tasks", processor, force=True)
     else:
-        renaming.rename_network(user, "orders", network)
+        renaming.rename_network(user, "orders", network, force=True)
     store = user.store
     socket = store.flows.socket(f"{processor}.{task.name}", network)
 

@@ -314,7 +314,9 @@ def test_schedules_follow_a_move_and_renamings(control) -> None:
     cron = lead(control)
     assert fire(control, cron, 60) == 1
     moved = shop("other", "report", processor="reports")
-    assert not list(affected.rule_warnings(control, diff(control.store.flows.spec("shop"), moved)))
+    assert not list(
+        affected.disturbed_joins(control, diff(control.store.flows.spec("shop"), moved))
+    )
     stores.apply(control.store, moved)
     control.store.renaming.processor("shop", "reports", "slow")
     control.store.renaming.network("shop", "saas", [])

@@ -11,6 +11,7 @@ from msgspec import structs
 from agentd.worker.call.sent_calls import Send, sent_calls
 from flowctl.base.config.settings import load
 from flowctl.errors import NotFound, Refused
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.commits import Yielded
@@ -25,11 +26,22 @@ from flowctl.recipe.changes.diff import diff
 from flowctl.services import change_log, deletions
 from flowctl.services.calls import calls, cancellations
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import affected, networks, renamed_queues, renaming, sockets, undo
+from flowctl.services.networks import (
+    affected,
+    networks,
+    recipes,
+    renamed_queues,
+    renaming,
+    sockets,
+    undo,
+    waiting_work,
+)
+from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.queues import queues
 from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.records import call_pages
 from flowctl.services.runs import run_cancellations
+from flowctl.services.sources.planned_code import Origin
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.drivers import Mode
 from flowctl.state.networks.name_changes import socket_names
@@ -390,29 +402,81 @@ def test_a_key_that_was_purged_twice_returns(control: Control, shop: str) -> Non
     assert waiting(control, queue) == [sent]
 
 
-def test_the_move_of_an_ordered_socket_warns(shop: str) -> None:
-    bank, tasks = apart(shop).processors
-    ordered = structs.replace(bank.sockets[0], limit=PartitionLimit(concurrency=1))
-    target = structs.replace(
-        apart(shop), processors=(structs.replace(bank, sockets=(ordered,)), tasks)
-    )
-    _, warning = renamed_queues.move_notes(diff(together(shop), target))
-    assert warning.startswith(
-        "calls of bank.pay that are sent during this change may run out of order"
-    )
+def with_order(spec: NetworkSpec) -> NetworkSpec:
+    """Return a network whose first socket runs its calls in order."""
+    first, *others = spec.processors
+    ordered = structs.replace(first.sockets[0], limit=PartitionLimit(concurrency=1))
+    first = structs.replace(first, sockets=(ordered, *first.sockets[1:]))
+    return structs.replace(spec, processors=(first, *others))
 
 
-def test_a_renaming_and_its_undo_warn_of_the_order(control: Control, shop: str) -> None:
-    (tasks,) = together(shop).processors
-    ordered = structs.replace(tasks.sockets[0], limit=PartitionLimit(concurrency=1))
-    tasks = structs.replace(tasks, sockets=(ordered, tasks.sockets[1]))
-    apply(control.store, structs.replace(together(shop), processors=(tasks,)))
-    began = control.clock.now()
-    assert renamed_queues.order_warnings(control, began) == []
-    renaming.rename_processor(control, f"{shop}/tasks", "bank")
-    assert renamed_queues.order_warnings(control, began)[0].startswith("calls of bank.pay that")
-    undo.undo(control)
-    assert renamed_queues.order_warnings(control, began)[0].startswith("calls of tasks.pay that")
+def release(control: Control, spec: NetworkSpec, *, force: bool = False) -> None:
+    planned = recipes.plan(control, Recipe(spec=spec, source=""), origin=Origin.VERSION)
+    recipes.apply(control, waiting_work.forced(control, planned) if force else planned)
+
+
+def socket_names_of(control: Control, shop: str) -> list[str]:
+    return sorted(socket.name for socket in control.store.flows.sockets(shop))
+
+
+def test_the_move_of_an_ordered_socket_needs_force(control: Control, shop: str) -> None:
+    apply(control.store, with_order(together(shop)))
+
+    with pytest.raises(Refused, match=r"order of calls matters for bank\.pay,"):
+        release(control, with_order(apart(shop)))
+    assert socket_names_of(control, shop) == ["tasks.pay", "tasks.take"]
+
+    release(control, with_order(apart(shop)), force=True)
+    assert socket_names_of(control, shop) == ["bank.pay", "tasks.take"]
+
+
+def test_the_renaming_of_an_ordered_socket_and_its_undo_need_force(
+    control: Control, shop: str
+) -> None:
+    apply(control.store, with_order(apart(shop)))
+
+    with pytest.raises(Refused, match=r"order of calls matters for bank\.pay,"):
+        renaming.rename_network(control, shop, f"{shop}x")
+    with pytest.raises(Refused, match=r"order of calls matters for bank\.pay,"):
+        renaming.rename_processor(control, f"{shop}/bank", "till")
+
+    renaming.rename_processor(control, f"{shop}/bank", "till", force=True)
+    with pytest.raises(Refused, match=r"order of calls matters for till\.pay,"):
+        undo.undo(control)
+
+    undo.undo(control, force=True)
+    assert socket_names_of(control, shop) == ["bank.pay", "tasks.take"]
+
+
+def test_the_source_of_an_ordered_socket_is_renamed_only_if_its_plug_keeps_its_name(
+    control: Control, shop: str
+) -> None:
+    apply(control.store, with_order(apart(shop)))
+    with pytest.raises(Refused, match=r"order of calls matters for bank\.pay,"):
+        renaming.rename_processor(control, f"{shop}/tasks", "desk")
+
+    apply(control.store, with_order(apart(shop, name="orders")))
+    renaming.rename_processor(control, f"{shop}/tasks", "desk")
+    assert socket_names_of(control, shop) == ["bank.pay", "desk.take"]
+
+
+def test_a_renamed_function_does_not_forget_its_keys_unasked(control: Control, shop: str) -> None:
+    def with_tasks(*names: str) -> NetworkSpec:
+        return NetworkSpec(name=shop, processors=(processor("tasks", *names),))
+
+    apply(control.store, with_tasks("pay", "take", "ship"))
+    for task, key in (("pay", "order-1"), ("take", ""), ("ship", "order-1")):
+        address = f"{shop}/tasks.{task}"
+        record(control, send(control, address, key=key), address)
+        control.broker.purge(QueueName(f"{shop}.tasks.{task}"))
+
+    release(control, with_tasks("pay", "fetch", "ship"))  # `take` had no keys
+    release(control, with_tasks("pay", "fetch"))  # nothing replaces `ship`
+    with pytest.raises(Refused, match=r"tasks\.pay has calls with keys .* if tasks\.charge takes"):
+        release(control, with_tasks("charge", "fetch"))
+
+    release(control, with_tasks("charge", "fetch"), force=True)
+    assert socket_names_of(control, shop) == ["tasks.charge", "tasks.fetch"]
 
 
 def test_a_named_plug_keeps_its_messages_when_its_target_moves() -> None:

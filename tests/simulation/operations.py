@@ -74,9 +74,9 @@ class Operations:
         spec = self._stage.control.store.flows.spec(HOME)
         return self._random.choice(sorted(processor.name for processor in spec.processors))
 
-    def _undo(self) -> None:
+    def _undo(self, *, force: bool = False) -> None:
         self._stage.run_scheduler()
-        undo.undo(self._user())
+        undo.undo(self._user(), force=force)
         self._stage.run_scheduler()
 
     def gc(self) -> None:
@@ -163,7 +163,7 @@ class Operations:
         """Work under another name for a while."""
         address = f"{HOME}/{self._processor()}"
         try:
-            renaming.rename_processor(self._user(), address, "renamed")
+            renaming.rename_processor(self._user(), address, "renamed", force=True)
         except Refused as refusal:  # a canvas has started while another processor had that name
             if "may still send a step" not in str(refusal):
                 raise
@@ -172,7 +172,7 @@ class Operations:
 
     def rename_network(self) -> None:
         """Work under another name for a while."""
-        renaming.rename_network(self._user(), HOME, "renamed")
+        renaming.rename_network(self._user(), HOME, "renamed", force=True)
         self._work_and_undo()
 
     def move(self) -> None:
@@ -203,7 +203,7 @@ class Operations:
         self._stage.run_scheduler()
         self._stage.restart_workers()
         self._stage.work_a_little()
-        self._undo()
+        self._undo(force=True)  # nobody sends meanwhile
         self._stage.restart_workers()
 
     def delete_processor(self) -> None:

@@ -5,7 +5,6 @@ from typing import Annotated
 
 import typer
 
-from flowctl.cli.commands.rename import warn_of_order
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
@@ -42,9 +41,7 @@ Number = Annotated[
 ]
 Force = Annotated[
     bool,
-    typer.Option(
-        "--force", help="Continue even if messages remain in queues that are no longer used."
-    ),
+    typer.Option("--force", help="Continue even if messages lose their task, or their order."),
 ]
 
 
@@ -82,11 +79,9 @@ def undo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
     """Undo your latest change, or the one with the given ID; later changes are kept."""
     session = session_of(ctx)
     with session.control() as control:
-        began = control.clock.now()
         report = partial(print_message, session.flags)
         entries = service.undo(control, number, force=force, report=report)
         _show_entries(session, control, entries, "undone")
-        warn_of_order(session, control, began)
 
 
 @redo_app.command(name="redo", epilog="flowctl redo")
@@ -94,11 +89,9 @@ def redo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
     """Redo the change that was undone last, or the one with the given ID."""
     session = session_of(ctx)
     with session.control() as control:
-        began = control.clock.now()
         report = partial(print_message, session.flags)
         entries = service.redo(control, number, force=force, report=report)
         _show_entries(session, control, entries, "done again")
-        warn_of_order(session, control, began)
 
 
 def _show_entries(session: Session, control: Control, entries: list[Entry], done: str) -> None:

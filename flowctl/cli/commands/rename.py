@@ -1,6 +1,5 @@
 """`rename`: rename processors and networks."""
 
-from datetime import datetime
 from typing import Annotated
 
 import typer
@@ -11,18 +10,21 @@ from flowctl.cli.frame.kinds import KindGroup
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Timeout, Wait
-from flowctl.cli.frame.session import Session, session_of
+from flowctl.cli.frame.session import session_of
 from flowctl.model.addresses import address_of
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services.control import Control
 lazy from flowctl.services import object_names
 lazy from flowctl.services.access import accounts
 lazy from flowctl.services.cluster import health, processors
-lazy from flowctl.services.networks import renamed_queues, renaming, sockets
+lazy from flowctl.services.networks import renaming, sockets
 
 app = command_app(cls=KindGroup)
 
 NewName = Annotated[str, typer.Argument(metavar="NEW", help="New name.")]
+Force = Annotated[
+    bool,
+    typer.Option("--force", help="Rename tasks that keep an order; their senders have stopped."),
+]
 _REMINDER = "use the new name in your App or recipe, too"
 
 
@@ -36,6 +38,7 @@ def processor(
         ),
     ],
     new: NewName,
+    force: Force = False,
     wait: Wait = False,
     timeout: Timeout = "",
 ) -> None:
@@ -49,8 +52,7 @@ def processor(
 
     with session.control(timeout=limit) as control:
         since = health.before(control) if wait else health.NOTHING_BEFORE
-        began = control.clock.now()
-        network = renaming.rename_processor(control, name, new)
+        network = renaming.rename_processor(control, name, new, force=force)
 
         message = f"processor {name} renamed to {new}; {_REMINDER}"
         show_done(session.flags, "processor", new, message, {"network": network, "formerly": name})
@@ -64,7 +66,6 @@ def processor(
                 f"warning: {application} sends by the name of the queue, so its sends fail until "
                 f"its code names the queue {new}; `flowctl undo` restores the name",
             )
-        warn_of_order(session, control, began)
 
         if wait:
             await_network(session, control, network, since, limit)
@@ -80,6 +81,7 @@ def network(
         ),
     ],
     new: NewName,
+    force: Force = False,
     wait: Wait = False,
     timeout: Timeout = "",
 ) -> None:
@@ -93,13 +95,11 @@ def network(
 
     with session.control(timeout=limit) as control:
         since = health.before(control) if wait else health.NOTHING_BEFORE
-        began = control.clock.now()
-        left = renaming.rename_network(control, name, new)
+        left = renaming.rename_network(control, name, new, force=force)
 
         noun = object_names.words(control, new).network
         message = f"{noun} {name} renamed to {new}; {_REMINDER}"
         show_done(session.flags, "network", new, message, {"formerly": name})
-        warn_of_order(session, control, began)
 
         if limited := accounts.accounts_limited_to(control, new):
             print_message(session.flags, f"now limited to {new}: {', '.join(limited)}")
@@ -108,9 +108,3 @@ def network(
 
         if wait:
             await_network(session, control, new, since, limit)
-
-
-def warn_of_order(session: Session, control: Control, since: datetime) -> None:
-    """Warn if a renaming or move since a time may have changed the order of calls."""
-    for note in renamed_queues.order_warnings(control, since):
-        print_message(session.flags, f"warning: {note}")

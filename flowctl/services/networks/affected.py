@@ -52,11 +52,6 @@ def count_left_behind(
     return backlog.count_left_by_removal(control, names) if names else {}
 
 
-def rule_warnings(control: Control, changes: Changes) -> Iterator[str]:
-    """Yield a warning for each changed rule that cannot carry its waiting work over."""
-    yield from _join_warnings(control, changes)
-
-
 def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) -> Iterator[str]:
     """Yield what stays paused or stopped, and the sockets whose pause ends with their removal."""
     if changes.new or changes.is_empty:
@@ -151,9 +146,13 @@ def reordered(control: Control, changes: Changes) -> Iterator[tuple[str, str]]:
             yield sentence, "make this change when the queue is empty"
 
 
-def _join_warnings(control: Control, changes: Changes) -> Iterator[str]:
-    """Yield a warning for each join or gather whose waiting values these changes concern."""
+def disturbed_joins(control: Control, changes: Changes) -> Iterator[tuple[str, str]]:
+    """Yield a sentence and a remedy for each join or gather whose waiting values would suffer."""
+    remedy = "make this change when `flowctl ls joins` no longer lists them"
     joins = control.store.traffic.joins
+    plugs = (change.after for change in changes.of("plug"))
+    gathers = {(plug.gather, plug.target) for plug in plugs if isinstance(plug, PlugSpec)}
+
     for change in changes.changes:
         before = change.before
         after = change.after
@@ -168,25 +167,26 @@ def _join_warnings(control: Control, changes: Changes) -> Iterator[str]:
 
             socket = _present_queue(changes, named_queue(changes.network, change.name))
             if count := sum(pile.count for pile in joins.piles(socket=socket, limit=ALL)):
-                yield (
+                sentence = (
                     f"the join of {change.name} gets another rule while it holds"
                     f" {plural(count, 'value')}; values of runs that have begun may stay unpaired,"
-                    " or be paired with those of other runs (see `flowctl ls joins`)"
+                    " or be paired with those of other runs"
                 )
+                yield sentence, remedy
 
         elif isinstance(before, PlugSpec) and before.gather:
-            if isinstance(after, PlugSpec) and after.gather:
+            is_gathering = isinstance(after, PlugSpec) and after.gather
+            if is_gathering or (before.gather, before.target) in gathers:
                 continue
 
             socket = _present_queue(changes, queue_of(changes.network, SocketName(before.target)))
             keys = [gathering.key for gathering in joins.gatherings(socket=socket, limit=ALL)]
             if count := sum(key.startswith(f"{change.name}:") for key in keys):
-                yield (
+                sentence = (
                     f"{change.name} stops gathering while it holds "
-                    f"{plural(count, 'incomplete list')};"
-                    f" the values are cancelled, unless a new plug gathers {before.gather} into"
-                    f" {before.target} (see `flowctl ls joins`)"
+                    f"{plural(count, 'incomplete list')}, whose values are cancelled"
                 )
+                yield sentence, remedy
 
 
 def _rule(socket: SocketSpec) -> tuple[object, ...]:

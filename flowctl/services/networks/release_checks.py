@@ -133,13 +133,11 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
         )
     ),
     # What becomes of waiting work.
-    Warns(lambda control, plan: affected.rule_warnings(control, plan.changes)),
     Warns(
         lambda control, plan: affected.socket_pause_notes(control, plan.changes, plan.recipe.spec)
     ),
     Warns(lambda control, plan: refused_processors.warnings(control, plan.recipe.spec)),
     Warns(lambda _control, plan: renamed_queues.move_notes(plan.changes)),
-    Warns(lambda _control, plan: renamed_queues.renaming_notes(plan.changes, plan.recipe.spec)),
     # What a new network finds under its name.
     Warns(
         lambda control, plan: former_rights.warnings(control, plan.changes.network),

@@ -6,7 +6,7 @@ A new name is recorded with its change. If this process is killed afterwards, th
 moves the messages, and also those that are sent to the old queues later.
 """
 
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Sequence
 from datetime import datetime, timedelta
 
 from flowctl.base.failpoints import reach
@@ -23,15 +23,12 @@ from flowctl.model.addresses import (
     processor_queue_prefix,
     queue_of,
     queue_prefix,
-    socket_name,
     socket_of,
     split_queue,
 )
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId
-from flowctl.model.networks.flow import NetworkSpec, Processor, SocketSpec
-from flowctl.model.networks.name_history import covers
-from flowctl.model.networks.waits import JoinMode
+from flowctl.model.networks.flow import Processor
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
@@ -127,32 +124,12 @@ def move_notes(changes: Changes) -> list[str]:
     for old, new in moved.items():
         olds_by_processor.setdefault(processor_of(SocketName(new)), []).append(old)
 
-    notes = [
+    return [
         f"{first_of(olds)} move to {processor}, with their waiting calls, keys and senders"
         if olds[1:]
         else f"{olds[0]} moves to {moved[olds[0]]}, with its waiting calls, keys and senders"
         for processor, olds in olds_by_processor.items()
     ]
-
-    added = {change.name: change.after for change in changes.of("socket", "add")}
-    specs = {name: added[name] for name in moved.values()}
-    return notes + _order_notes(
-        {name: spec for name, spec in specs.items() if isinstance(spec, SocketSpec)}
-    )
-
-
-def renaming_notes(changes: Changes, spec: NetworkSpec) -> list[str]:
-    """Return the warning about the order of calls for the processors that changes rename."""
-    renamed = [
-        processor for processor in spec.processors if processor.name in changes.names.values()
-    ]
-    return _order_notes(
-        {
-            socket_name(processor.name, socket.name): socket
-            for processor in renamed
-            for socket in processor.sockets
-        }
-    )
 
 
 def second_network(control: Control, network: str) -> list[tuple[str, str]]:
@@ -166,33 +143,6 @@ def second_network(control: Control, network: str) -> list[tuple[str, str]]:
     danger = f"this adds a second {noun}, and schedules will fire in both"
     remedy = f"to change the first, name it {present} in your recipe or App"
     return [(f"{noun} {network} was renamed to {present}: {danger}", remedy)]
-
-
-def order_warnings(control: Control, since: datetime) -> list[str]:
-    """Return the warning about the order of calls for the renamings and moves since a time."""
-    history = control.store.renaming.history()
-    if not (names := [change.new for change in history.renamings if change.at >= since]):
-        return []
-    return _order_notes(
-        {
-            socket.name: socket.spec
-            for socket in control.store.flows.sockets()
-            if any(covers(name, socket.queue) for name in names)
-        }
-    )
-
-
-def _order_notes(renamed: Mapping[str, SocketSpec]) -> list[str]:
-    """Return a warning if sockets that get other queues depend on the order of their messages."""
-    if not (names := sorted(name for name, spec in renamed.items() if _needs_order(spec))):
-        return []
-    danger = f"calls of {first_of(names)} that are sent during this change may run out of order"
-    return [f"{danger}; stop their senders meanwhile if that matters"]
-
-
-def _needs_order(spec: SocketSpec) -> bool:
-    is_paired_by_order = spec.join.by_arrival or spec.join.mode is JoinMode.LATEST
-    return spec.keeps_order or is_paired_by_order
 
 
 def present_names(control: Control, names: Sequence[QueueName]) -> dict[QueueName, QueueName]:

@@ -28,6 +28,7 @@ lazy from flowctl.services.cluster import processors
 lazy from flowctl.services.networks import (
     environment_plans,
     network_edits,
+    ordered_tasks,
     renamed_queues,
     renamed_uses,
     reused_names,
@@ -37,7 +38,7 @@ KIND = "name"
 """The kind of the difference that the change log stores for a new name."""
 
 
-def rename_processor(control: Control, address: str, new: str) -> str:
+def rename_processor(control: Control, address: str, new: str, *, force: bool = False) -> str:
     """Rename a processor within its network, and return the network.
 
     Its workers continue. Plugs and canvases of all networks, and deployments, refer to the new
@@ -47,7 +48,7 @@ def rename_processor(control: Control, address: str, new: str) -> str:
         NotFound: there is no such processor.
         Conflict: the new name is in use.
         Refused: it is a copy, another person locked a network that uses it, or the user cannot see
-            one.
+            one; or, without `force`, the order of its calls matters.
     """
     control.refuse_readonly()
     processor = processors.find(control, address)
@@ -56,12 +57,15 @@ def rename_processor(control: Control, address: str, new: str) -> str:
     control.may_write(Right.DEVELOP, network)
     _check_name(new)
     _check_use(control, network, old, new)
+    if not force:
+        command = f"flowctl rename processor {address_of(network, old)} {new}"
+        ordered_tasks.check_renaming(control, network, old, command)
     _carry_out(control, network, "processor", old, new)
     accounts.follow_processor(control, network, new)
     return network
 
 
-def rename_network(control: Control, old: str, new: str) -> str:
+def rename_network(control: Control, old: str, new: str, *, force: bool = False) -> str:
     """Rename a network with everything in it.
 
     Its workers are replaced, and its tokens and accounts follow.
@@ -73,7 +77,8 @@ def rename_network(control: Control, old: str, new: str) -> str:
         NotFound: there is no such network.
         Conflict: the new name is in use.
         Refused: its secrets cannot be decrypted here, another person locked a network that uses it,
-            the user cannot see one, or a deleted network has left messages under the new name.
+            the user cannot see one, or a deleted network has left messages under the new name;
+            or, without `force`, the order of its calls matters.
     """
     control.refuse_readonly()
     control.store.flows.network(old)
@@ -81,6 +86,8 @@ def rename_network(control: Control, old: str, new: str) -> str:
     _check_name(new)
     environment_plans.check_renaming(control, old, new)
     reused_names.check_renaming(control, old, new)
+    if not force:
+        ordered_tasks.check_renaming(control, old, "", f"flowctl rename app {old} {new}")
     notes = former_rights.warnings(control, new)
     former_rights.end(control, new)
     _carry_out(control, new, "network", old, new)
@@ -88,7 +95,7 @@ def rename_network(control: Control, old: str, new: str) -> str:
     return "; ".join(filter(None, notes))
 
 
-def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> str:
+def reverse(control: Control, entry: Entry, made: Entry, *, again: bool, force: bool) -> str:
     """Undo a renaming, or repeat it with `again`; `made` is the entry for this change.
 
     Returns what an administrator has left to do for the accounts; empty if nothing.
@@ -102,6 +109,11 @@ def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> str:
     is_processor = change.name.startswith("processor/")
     if is_processor:
         _check_use(control, entry.network, str(change.before), str(change.after))
+    if not force:
+        renamed = (entry.network, str(change.before)) if is_processor else (str(change.before), "")
+        command = f"flowctl {'redo' if again else 'undo'} {entry.id}"
+        ordered_tasks.check_renaming(control, *renamed, command)
+
     network = entry.network if is_processor else str(change.after)
     _rename(control, change, structs.replace(made, network=network))
     if is_processor:

@@ -1,6 +1,6 @@
-"""Refuses changes that remove nothing, but after which work would be done wrongly or twice.
+"""Refuses changes after which work would be done wrongly or twice.
 
-`waiting_work.py` has the removals. Both accept a forced plan.
+`waiting_work.py` has those that leave work behind. Both accept a forced plan.
 """
 
 from collections.abc import Iterator
@@ -9,7 +9,13 @@ from flowctl.errors import Refused
 from flowctl.services.control import Control
 from flowctl.services.networks.plans import Plan
 from flowctl.services.sources.planned_code import Origin
-lazy from flowctl.services.networks import affected, changed_events, renamed_queues
+lazy from flowctl.services.networks import (
+    affected,
+    changed_events,
+    ordered_tasks,
+    renamed_functions,
+    renamed_queues,
+)
 
 
 def check(control: Control, planned: Plan) -> None:
@@ -17,9 +23,9 @@ def check(control: Control, planned: Plan) -> None:
     if planned.is_forced:
         return
 
-    forcing = "" if planned.origin is Origin.EDIT else "; to make the change anyway, add --force"
+    forcing = "apply a recipe with --force" if planned.origin is Origin.EDIT else "add --force"
     for sentence, remedy in risks(control, planned):
-        raise Refused(sentence, remedy=remedy + forcing)
+        raise Refused(sentence, remedy=f"{remedy}; to make the change anyway, {forcing}")
 
 
 def risks(control: Control, planned: Plan) -> Iterator[tuple[str, str]]:
@@ -29,4 +35,8 @@ def risks(control: Control, planned: Plan) -> Iterator[tuple[str, str]]:
         yield from renamed_queues.second_network(control, changes.network)
     if changes.of("socket", "update"):
         yield from changed_events.unmatched(control, changes)
+    if changes.names or changes.of("socket", "remove"):
+        yield from ordered_tasks.risks(changes, planned.recipe.spec)
+        yield from renamed_functions.forgotten_keys(control, planned)
     yield from affected.reordered(control, changes)
+    yield from affected.disturbed_joins(control, changes)

@@ -308,7 +308,7 @@ def _reverse(control: Control, entry: Entry, *, is_redo: bool, force: bool, repo
         _reverse_socket_pause(control, entry, is_redo=is_redo)
     elif entry.differences[0].kind == renaming.KIND:
         reversal = _reversal_entry(control, entry, entry.result, is_redo=is_redo)
-        if left := renaming.reverse(control, entry, reversal, again=is_redo):
+        if left := renaming.reverse(control, entry, reversal, again=is_redo, force=force):
             report(left)
     else:
         _reverse_network_change(control, entry, is_redo=is_redo, force=force)

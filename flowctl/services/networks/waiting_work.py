@@ -93,8 +93,7 @@ def _messages(control: Control, planned: Plan) -> Iterator[_Work]:
                 f"{waiting_text(planned.waiting[queue])} in {queue}",
                 f"let the calls run, give them to another {planned.words.socket} with "
                 f"`flowctl queue move {queue} {other}`, "
-                f"or discard them with `flowctl queue purge {queue}`; "
-                "keys belong to the name, and `name=` keeps them for a renamed function",
+                f"or discard them with `flowctl queue purge {queue}`",
             )
 
 

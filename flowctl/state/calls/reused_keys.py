@@ -52,6 +52,11 @@ _USED = """SELECT {0} WHERE EXISTS (SELECT 1 FROM "call" WHERE id = {0})
 OR EXISTS (SELECT 1 FROM task_entry WHERE network = {1} AND id = 'key-' || {0})
 OR EXISTS (SELECT 1 FROM reused_key WHERE network = {1} AND first_id = {0})"""
 _HAS_INPUT = "SELECT {0} FROM task_entry WHERE network = {1} AND id = 'key-' || {0}"
+_LATEST_KEYED = """SELECT 1 WHERE EXISTS (
+SELECT 1 FROM (
+    SELECT id FROM "call" WHERE network = {0} AND socket = {1} AND socket <> ''
+    ORDER BY at DESC LIMIT 100000
+) latest JOIN task_entry entry ON entry.network = {0} AND entry.id = 'key-' || latest.id)"""
 _REPLACE = (
     "ON CONFLICT (first_id, network) DO UPDATE SET call_id = excluded.call_id, at = excluded.at"
 )
@@ -76,6 +81,11 @@ class ReusedKeys(Repository):
         return {
             id_ for (id_,) in look_up(self.database, _USED, [(id_, network) for id_ in first_ids])
         }
+
+    @reading
+    def are_used_by(self, network: str, sockets: Sequence[str]) -> bool:
+        """Return whether a call with a key is among the latest calls of these sockets."""
+        return bool(look_up(self.database, _LATEST_KEYED, [(network, name) for name in sockets]))
 
     @reading
     def cancelled_unstarted(

@@ -33,7 +33,7 @@ from flowctl.tui.core.scale_staging import scaled_by
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.widgets.prompt import Question
-lazy from flowctl.services.networks import renamed_queues, undo
+lazy from flowctl.services.networks import undo
 
 Outcomes = Sequence[str | FlowError]
 """The report or the error of each request."""
@@ -283,11 +283,10 @@ class ActionRunner:
             return
 
         def job(control: Control) -> str:
-            began = control.clock.now()
             notes: list[str] = []
             entries = act(control, report=notes.append)
             parts = [_change_text(entry, self._screen.words) for entry in entries]
-            return "; ".join([*parts, *notes, *renamed_queues.order_warnings(control, began)])
+            return "; ".join([*parts, *notes])
 
         lead = "redone: " if verb == "redo" else "undone: "
         self.carry_out(lambda control: lead + job(control), command)

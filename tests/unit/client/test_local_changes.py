@@ -3,7 +3,8 @@
 import pytest
 
 from flowctl import LocalFlow
-from flowctl.services.networks import recipes
+from flowctl.errors import Refused
+from flowctl.services.networks import recipes, waiting_work
 from flowctl.services.repairs import failed_calls, retrying
 from tests.unit.client.local_recipes import failure_types, read, waiting, write
 
@@ -33,17 +34,16 @@ class Run:
         self.handle = self.flow.send(socket, value)
         self.flow.failures()
 
-    def apply(self, plugs, **sockets):
+    def apply(self, plugs, *, force=False, **sockets):
         control = self.flow._control
         planned = recipes.plan(control, read(write(self._folder, CODE, SOCKETS | sockets, plugs)))
-        recipes.apply(control, planned)
+        recipes.apply(control, waiting_work.forced(control, planned) if force else planned)
         # A local flow keeps its assignments; a worker receives the new one.
         queue = self.flow._queue
         runner = queue._runners["n.p.each"]
         (runner.assignment,) = control.store.fleet.assignments_of([runner.assignment.deployment])
         runner.triage.assign(runner.assignment)
         queue.serve([runner])
-        return " ".join(planned.warnings)
 
     def retry(self):
         self._monkeypatch.setenv("REPAIRED", "1")
@@ -61,7 +61,7 @@ def run(tmp_path, monkeypatch):
 
 def test_gathered_values_follow_their_plug_to_another_target(run):
     run.begin(["each price", f"price all {WAIT} name=g"], [1, 2, 3])
-    assert run.apply(["each price", f"price all2 {WAIT} name=g"]) == ""
+    run.apply(["each price", f"price all2 {WAIT} name=g"])
     run.retry()
     assert (run.flow.results("p.all"), run.flow.results("p.all2")) == ([], [[10, 20, 30]])
     assert waiting(run.flow) == []
@@ -151,15 +151,17 @@ def test_an_added_gather_refuses_values_that_were_divided(run, plugs, value, str
     assert failure_types(run.flow) == ["malformed"]
 
 
-def test_the_plan_warns_about_the_values_of_a_removed_gather(run):
+def test_a_gather_with_values_is_not_removed_unasked(run):
     run.begin(["each price", f"price all {WAIT}"], [1, 2])
-    assert "stops gathering while it holds 1 incomplete list" in run.apply(["each price"])
+    with pytest.raises(Refused, match="stops gathering while it holds 1 incomplete list"):
+        run.apply(["each price"])
 
 
 def test_the_value_of_a_fork_is_paired_after_a_change_to_zip(run):
     run.begin(JOIN, 2, "p.s")
-    warning = run.apply(JOIN, j={"task": "pair", "join": "zip"})
-    assert "the join of p.j gets another rule while it holds 1 value" in warning
+    with pytest.raises(Refused, match=r"the join of p\.j gets another rule while it holds 1 value"):
+        run.apply(JOIN, j={"task": "pair", "join": "zip"})
+    run.apply(JOIN, force=True, j={"task": "pair", "join": "zip"})
     run.retry()
     run.flow.send("p.s", 3)
     assert (run.flow.results("p.j"), waiting(run.flow)) == ([[20, 2], [30, 3]], [])
@@ -169,7 +171,7 @@ def test_waiting_values_stay_with_their_run_after_a_change_to_the_default_rule(r
     plugs = ["each s", *JOIN]
     run.begin(plugs, 2, "p.s", j={"task": "pair", "join": "fork_or_zip"})
     run.flow.send("p.other", 7)
-    assert run.apply(plugs) == ""
+    run.apply(plugs)
     assert [row["key"] != "" for row in run.flow._control.store.dump()["slot"]] == [True, True]
 
     run.retry()
@@ -177,12 +179,12 @@ def test_waiting_values_stay_with_their_run_after_a_change_to_the_default_rule(r
     assert run.flow.results("p.j") == [[20, 2]]
 
 
-@pytest.mark.parametrize(
-    ("join", "warns"), [("latest", True), ({"by": "id"}, True), ({"timeout": "1h"}, False)]
-)
-def test_the_plan_warns_about_another_rule_of_a_join_with_values(run, join, warns):
+@pytest.mark.parametrize("join", ["latest", {"by": "id"}])
+def test_a_join_with_values_gets_another_timeout_but_not_another_rule(run, join):
     run.begin(JOIN, 2, "p.s")
-    assert ("another rule" in run.apply(JOIN, j={"task": "pair", "join": join})) == warns
+    run.apply(JOIN, j={"task": "pair", "join": {"timeout": "1h"}})
+    with pytest.raises(Refused, match="another rule"):
+        run.apply(JOIN, j={"task": "pair", "join": join})
 
 
 def test_values_of_a_replaced_plug_count_as_joined_when_they_are_used(run):
