@@ -21,11 +21,12 @@ from flowctl.errors import FlowError, InvalidInput, Unavailable
 from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.tag_requests import TagAction
 from flowctl.model.calls.tags import Selector, selector
-from flowctl.model.ids import CallId
+from flowctl.model.ids import CallId, RunId
 from flowctl.output.render.basics.table import builtin
 from flowctl.output.render.calls.cancellations import cancelled_call, describe_cancellation
 from flowctl.services.control import Control
 from flowctl.services.runs.tagged_cancellations import OpenRun
+lazy from flowctl.cli.frame.progress import Progressing
 lazy from flowctl.services.calls import cancellations
 lazy from flowctl.services.runs import run_cancellations, tag_requests, tagged_cancellations
 
@@ -89,7 +90,7 @@ def _cancel_tagged(
     # Not forced: the user has confirmed the other work only of the runs on record.
     with tag_requests.stored(control, TagAction.CANCEL, tags, force=False):
         if runs and not only_tagged:
-            _cancel_named(session, control, [f"run/{run.id}" for run in runs], whole=True)
+            _cancel_runs(session, control, [run.id for run in runs])
             return
         silent = tagged_cancellations.await_workers(control, tagged)
         for cancelled in run_cancellations.run_outcomes(control, tagged, silent):
@@ -107,10 +108,24 @@ def _cancel_named(session: Session, control: Control, names: list[str], *, whole
     """Cancel calls or runs, and report the outcome for each."""
     # All are requested first, so that the workers are awaited only once.
     requested = {name: _request(control, name, whole=whole) for name in names}
+    _await_and_report(session, control, requested)
+
+
+def _cancel_runs(session: Session, control: Control, run_ids: list[RunId]) -> None:
+    with Progressing(session.flags, control.clock) as bar:
+        requested = run_cancellations.request_open_runs(control, run_ids, bar.counting("runs"))
+    _await_and_report(session, control, {str(id_): outcome for id_, outcome in requested.items()})
+
+
+def _await_and_report(
+    session: Session, control: Control, requested: dict[str, CallId | Cancelled | FlowError]
+) -> None:
     begun = [outcome for outcome in requested.values() if not isinstance(outcome, FlowError)]
     silent = cancellations.await_workers(control, begun)
     runs = {name: run for name, run in requested.items() if isinstance(run, Cancelled)}
-    ended = run_cancellations.run_outcomes(control, list(runs.values()), silent)
+    with Progressing(session.flags, control.clock) as bar:
+        progress = bar.counting("runs ended")
+        ended = run_cancellations.run_outcomes(control, list(runs.values()), silent, progress)
     requested.update(zip(runs, ended, strict=True))
 
     def report(name: str) -> None:
@@ -119,7 +134,7 @@ def _cancel_named(session: Session, control: Control, names: list[str], *, whole
             raise outcome
         _report(session, control, outcome, silent)
 
-    for_each(names, report)
+    for_each(list(requested), report)
 
 
 def _confirm(
@@ -166,7 +181,8 @@ def _report(
     session: Session, control: Control, requested: CallId | Cancelled, silent: tuple[str, ...]
 ) -> None:
     if isinstance(requested, Cancelled):
-        if not (requested.may_have_run or requested.unconfirmed or requested.canvases):
+        has_calls = requested.canvases or requested.given_up
+        if not (requested.may_have_run or requested.unconfirmed or has_calls):
             _warn_if_unknown(session, control, "run", requested.run_id)
         message = describe_cancellation(requested)
         show_done(session.flags, "run", requested.run_id, message, builtin(requested))

@@ -1,6 +1,7 @@
-"""Progress of a run on stderr: a bar on a terminal, occasional lines in a log."""
+"""Progress of a run or a repair on stderr: a bar on a terminal, occasional lines in a log."""
 
 import sys
+from collections.abc import Callable
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 _WIDTH = 30
 _FIRST_LINE = 10.0
 _BAR_EVERY = 0.1
+_FIRST_COUNT = 0.5
 
 
 class Progressing:
@@ -39,12 +41,22 @@ class Progressing:
         error: BaseException | None,
         stack: TracebackType | None,
     ) -> None:
-        if self._bar and not self._quiet:
+        if self._bar and not self._quiet and self._shown > self._began:
             sys.stderr.write("\r\x1b[K")
 
     def update(self, progress: Progress) -> None:
         """Show the progress of a run."""
         self.show(line(progress, self._clock.monotonic() - self._began))
+
+    def counting(self, noun: str) -> Callable[[int, int], None]:
+        """Return a function that shows how many of all things are done, unless that is quick."""
+
+        def show(done: int, total: int) -> None:
+            seconds = self._clock.monotonic() - self._began
+            if seconds >= _FIRST_COUNT:
+                self.show(f"{_bar(done, total)}  {done:,} of {total:,} {noun}  {duration(seconds)}")
+
+        return show
 
     def show(self, text: str) -> None:
         """Show a line, at a limited rate."""
@@ -55,6 +67,11 @@ class Progressing:
             self._shown = now
             sys.stderr.write(f"\r{text}\x1b[K")
             sys.stderr.flush()
+
+
+def _bar(done: int, total: int) -> str:
+    filled = min(_WIDTH, _WIDTH * done // max(1, total))
+    return f"[{'#' * filled}{'.' * (_WIDTH - filled)}]"
 
 
 def line(progress: Progress, seconds: float) -> str:
@@ -70,10 +87,9 @@ def line(progress: Progress, seconds: float) -> str:
     state = progress.state
     if not state.ended and not progress.running:
         return f"{progress.sentence}  {duration(seconds)}"
-    done = min(_WIDTH, _WIDTH * state.ended // max(1, progress.expected))
-    bar = "#" * done + "." * (_WIDTH - done)
+    bar = _bar(state.ended, progress.expected)
     failed = f", {state.failed:,} failed" if state.failed else ""
     return (
-        f"[{bar}]  {state.ended:,} of {progress.expected:,} calls, "
+        f"{bar}  {state.ended:,} of {progress.expected:,} calls, "
         f"{progress.running:,} running{failed}  {duration(seconds)}"
     )

@@ -12,6 +12,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from flowctl.base.clock import SystemClock
+from flowctl.base.text.formatting import plural
 from flowctl.broker.base import MAX_SEARCHED
 from flowctl.errors import BrokerUnavailable, Denied, NotFound, Refused, StateDenied
 from flowctl.model.addresses import processor_of
@@ -116,6 +117,36 @@ def request_run(control: Control, name: str) -> Cancelled:
     return _cancel_and_record(
         control, f"run/{run_id}", recorded or _find_queued(control, name), act
     )
+
+
+def request_runs(control: Control, run_ids: Sequence[RunId]) -> list[Cancelled]:
+    """Do the same as `request_run` for some hundred runs, given by their own IDs.
+
+    Many recorded runs share one transaction, and one entry of the history.
+    """
+    if len(run_ids) <= call_changes.MOST_NAMED:
+        return [request_run(control, run_id) for run_id in run_ids]
+
+    control.refuse_readonly()
+    control.refuse_caller()
+    recorded = control.store.traffic.calls.of_runs(run_ids)
+    requested = {one.run_id: one for one in _cancel_recorded_runs(control, recorded)}
+    return [requested.get(run_id) or request_run(control, run_id) for run_id in run_ids]
+
+
+def _cancel_recorded_runs(control: Control, recorded: Sequence[Call]) -> list[Cancelled]:
+    if not recorded:
+        return []
+    control.may_write(Right.SEND, *{call.network for call in recorded})
+    run_ids = list(dict.fromkeys(call.run_id for call in recorded))
+
+    def work() -> list[Cancelled]:
+        requested = control.store.traffic.cancels.cancel_runs(run_ids)
+        result = f"{plural(len(run_ids), 'run')} cancelled"
+        call_changes.record(control, "cancel", "flowctl cancel --run", recorded, "", result)
+        return requested
+
+    return control.store.journal.run_locked(work)
 
 
 def _find_queued(control: Control, name: str) -> list[Call]:

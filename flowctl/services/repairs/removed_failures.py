@@ -16,6 +16,7 @@ from flowctl.model.addresses import QueueName, dead_queue, queue_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import INCOMPLETE, Message
+from flowctl.model.calls.runs import RunState
 from flowctl.model.calls.tags import Selector
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId
@@ -143,10 +144,7 @@ def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
         return []
     control.may_write(Right.OPERATE, *{call.network for call in chosen})
     call_changes.check_locks(control, chosen)
-    for call in chosen:
-        subject = f"call/{call.id}"
-        command = f"flowctl cancel {subject}"
-        call_changes.record(control, "cancel", command, [call], subject, "cancelled")
+    call_changes.record(control, "cancel", "flowctl cancel", chosen, "", "cancelled")
     _cancel_left_steps(control, chosen)
     _end_reports(control, reported_failures.awaited_reports(control, chosen))
     _end_letters(control, _letters_by_queue(control, chosen))
@@ -157,32 +155,27 @@ def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
 
 def cancel_in_runs(
     control: Control, run_ids: Sequence[RunId]
-) -> tuple[Counter[RunId], Counter[RunId]]:
+) -> tuple[Counter[RunId], dict[RunId, RunState]]:
     """`cancel` the failures that can no longer be retried, because these runs were cancelled.
 
-    Returns by run the failures that were given up, and those that stay.
+    Returns by run the number of failures that were given up, and the state after that.
     """
     traffic = control.store.traffic
-    before = {state.id: state.failed for state in traffic.runs.states(run_ids).values()}
-    with_failures = [run_id for run_id, count in before.items() if count]
+    states = traffic.runs.states(run_ids)
+    before = Counter({state.id: state.failed for state in states.values() if state.failed})
+    if not before:
+        return before, states
 
     # The cancellation holds even so; its report names what stays.
     with suppress(Denied, BrokerUnavailable, TimedOut):
-        uncaught = [
-            call
-            for run_id in with_failures
-            for call in traffic.calls.with_status(run_id, [CallStatus.FAILED])
-            if not call.is_caught
-        ]
+        uncaught = [call for call in traffic.calls.failed_in(list(before)) if not call.is_caught]
         _, dropped = retry_checks.by_dropped_retry(control, uncaught)
         compositions = [call.id for call in dropped if call.fails_with_step]
         succeeded = traffic.cancels.find_succeeded(compositions) if compositions else set()
         cancel(control, [call for call in dropped if call.id not in succeeded])
 
-    kept = Counter(
-        {state.id: state.failed for state in traffic.runs.states(with_failures).values()}
-    )
-    return Counter(before) - kept, kept
+    states |= traffic.runs.states(before)
+    return before - Counter({state.id: state.failed for state in states.values()}), states
 
 
 def _cancel_left_steps(control: Control, calls: Sequence[Call]) -> None:

@@ -8,15 +8,20 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from flowctl.errors import FlowError, NotFound, Unavailable
+from flowctl.errors import Denied, FlowError, NotFound, Refused, Unavailable
 from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.runs import RunStatus
-from flowctl.model.ids import CallId
+from flowctl.model.ids import CallId, RunId
 from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.control import Control
+from flowctl.services.records.call_changes import MOST_NAMED
+from flowctl.services.repairs.plans import Progress, ignore_progress
 lazy from flowctl.planning import tagged_calls
 lazy from flowctl.services.calls import calls, cancellations, run_states
+lazy from flowctl.services.records import tags
 lazy from flowctl.services.repairs import removed_failures
+
+_DONE = (RunStatus.DONE, RunStatus.PARTIAL)
 
 
 def cancel_run(control: Control, name: str) -> Cancelled:
@@ -36,12 +41,7 @@ def cancel_runs(
     """Do the same for several runs, and wait only once; `advance` follows each request."""
     outcomes: dict[str, Cancelled | FlowError] = {}
     for name in names:
-        try:
-            outcomes[name] = request_open_run(control, name)
-        except Unavailable:
-            raise
-        except FlowError as error:
-            outcomes[name] = error
+        outcomes[name] = _try_request(control, name)
         advance()
     begun = {name: gone for name, gone in outcomes.items() if isinstance(gone, Cancelled)}
     requested = list(begun.values())
@@ -60,11 +60,48 @@ def request_open_run(control: Control, name: str) -> Cancelled:
     control.refuse_caller()
     with suppress(NotFound):  # its first message may be queued
         state = run_states.read(control, name)
-        is_done = state.status in (RunStatus.DONE, RunStatus.PARTIAL)
+        is_done = state.status in _DONE
         if is_done and not tagged_calls.may_continue(state, calls.run(control, state.id)):
             return Cancelled(run_id=state.id, calls=0, values=0, canvases=0, was_done=True)
     requested = cancellations.request_run(control, name)
     return replace(requested, only_in=cancellations.check_reach(control, "run", requested.run_id))
+
+
+def request_open_runs(
+    control: Control, run_ids: Sequence[RunId], progress: Progress = ignore_progress
+) -> dict[RunId, Cancelled | FlowError]:
+    """Do the same for any number of runs; the refusal of one does not keep the others.
+
+    Raises:
+        Unavailable: the database does not respond.
+    """
+    requested: dict[RunId, Cancelled | FlowError] = {}
+    for portion in tags.portions(run_ids):
+        together = _request_together(control, portion)
+        for run_id in portion:
+            requested[run_id] = together.get(run_id) or _try_request(control, run_id)
+        progress(len(requested), len(run_ids))
+    return requested
+
+
+def _request_together(control: Control, run_ids: Sequence[RunId]) -> dict[RunId, Cancelled]:
+    """Request the cancellation of the runs that are certainly not done; none if one is refused."""
+    if len(run_ids) <= MOST_NAMED:
+        return {}
+    states = control.store.traffic.runs.states(run_ids)
+    undone = [run_id for run_id, state in states.items() if state.status not in _DONE]
+    with suppress(Refused, Denied):
+        return {one.run_id: one for one in cancellations.request_runs(control, undone)}
+    return {}
+
+
+def _try_request(control: Control, name: str) -> Cancelled | FlowError:
+    try:
+        return request_open_run(control, name)
+    except Unavailable:
+        raise
+    except FlowError as error:
+        return error
 
 
 def is_unknown(control: Control, id_: str) -> bool:
@@ -77,19 +114,25 @@ def is_unknown(control: Control, id_: str) -> bool:
 
 
 def run_outcomes(
-    control: Control, requested: Sequence[Cancelled], silent: tuple[str, ...]
+    control: Control,
+    requested: Sequence[Cancelled],
+    silent: tuple[str, ...],
+    progress: Progress = ignore_progress,
 ) -> list[Cancelled]:
     """Give up the failures of cancelled runs, and return what became of these runs.
 
     `silent` is from `await_workers`: until then, further calls may fail.
     """
-    whole = [gone.run_id for gone in requested if gone.only is None]
-    given_up, kept = removed_failures.cancel_in_runs(control, whole)
-    return [
-        replace(
-            cancellations.run_outcome(control, gone, silent),
-            given_up=given_up[gone.run_id],
-            failed=kept[gone.run_id],
-        )
-        for gone in requested
-    ]
+    outcomes: list[Cancelled] = []
+    for portion in tags.portions(requested):
+        whole = [gone.run_id for gone in portion if gone.only is None]
+        given_up, states = removed_failures.cancel_in_runs(control, whole)
+        for gone in portion:
+            state = states.get(gone.run_id)
+            # A run on record that has ended neither cleans up, nor may have run unseen.
+            is_plain = state is not None and state.has_ended and not silent
+            outcome = gone if is_plain else cancellations.run_outcome(control, gone, silent)
+            failed = state.failed if state else 0
+            outcomes.append(replace(outcome, given_up=given_up[gone.run_id], failed=failed))
+        progress(len(outcomes), len(requested))
+    return outcomes

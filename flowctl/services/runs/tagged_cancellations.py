@@ -25,6 +25,7 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
+from flowctl.services.records.call_changes import MOST_NAMED
 lazy from flowctl.planning import tagged_calls
 lazy from flowctl.services.calls import calls, cancellations, confirmations
 lazy from flowctl.services.records import call_descent, send_warnings, tags
@@ -58,6 +59,11 @@ class OpenRun(Struct, frozen=True, kw_only=True):
     """The calls that received other values of the tags."""
 
     @property
+    def is_all_tagged(self) -> bool:
+        """Whether its first call is tagged, so that all its calls are."""
+        return self.id in (self.tagged or ())
+
+    @property
     def has_others_in_tagged(self) -> bool:
         """Whether a call with another value follows from a tagged one, and so counts as tagged."""
         return not self.other_receivers.isdisjoint(self.tagged or ())
@@ -87,7 +93,7 @@ def cancel(
     requested = request_tagged(control, runs) if only_tagged else []
     with tag_requests.stored(control, TagAction.CANCEL, selector, force=is_forced):
         if not only_tagged:
-            requested = [cancellations.request_run(control, run.id) for run in runs]
+            requested = _request_whole(control, runs)
     silent = await_workers(control, requested)
     return run_cancellations.run_outcomes(control, requested, silent)
 
@@ -167,15 +173,38 @@ def _request_each(
     """Request the cancellation in each run that is not spared; with `force`, of the whole run."""
     requested: list[Cancelled] = []
     refusals = list(spared.values())
-    for run in (run for run in runs if run.id not in spared):
+    chosen = [run for run in runs if run.id not in spared]
+    together = _request_together(control, [run for run in chosen if force or run.is_all_tagged])
+    run_of = _runs_by_call(runs)
+
+    for run in chosen:
         try:
-            if force:
-                requested.append(cancellations.request_run(control, run.id))
+            if force or run.is_all_tagged:
+                requested.append(together.get(run.id) or cancellations.request_run(control, run.id))
             else:
-                requested.append(_request_tagged_of(control, run, runs))
+                requested.append(_request_calls(control, run, run_of))
         except Refused as refusal:
             refusals.append(_continuing(run, refusal))
     return [outcome for outcome in requested if _has_effect(outcome)], refusals
+
+
+def _request_whole(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]:
+    portions = tags.portions([run.id for run in runs])
+    return [one for portion in portions for one in cancellations.request_runs(control, portion)]
+
+
+def _request_together(control: Control, runs: Sequence[OpenRun]) -> dict[RunId, Cancelled]:
+    """Request the cancellation of many whole runs, except in a portion that has a refusal."""
+    requested: list[Cancelled] = []
+    for portion in tags.portions(runs):
+        if len(portion) > MOST_NAMED:
+            with suppress(Refused):
+                requested += _request_whole(control, portion)
+    return {one.run_id: one for one in requested}
+
+
+def _runs_by_call(runs: Sequence[OpenRun]) -> dict[str, RunId]:
+    return {call.id: run.id for run in runs for call in run.calls}
 
 
 def _continuing(run: OpenRun, refusal: Refused) -> Refused:
@@ -244,6 +273,8 @@ def refuse_tagged(control: Control, runs: Sequence[OpenRun]) -> None:
                 "without its calls",
                 remedy=f"cancel them by their IDs: flowctl trace {run.id}",
             )
+        if run.is_all_tagged and not run.other_receivers:
+            continue
         if reason := _effect_on_steps(control, run, run.tagged):
             raise Refused(
                 f"{_NOTHING_CANCELLED}a tagged call is a step of a composition, and {reason}",
@@ -286,24 +317,60 @@ def _open_among(control: Control, selector: Selector, run_ids: Sequence[RunId]) 
     open_by_id: dict[RunId, OpenRun] = {}
     matching = set(run_ids)
     for portion in tags.portions(run_ids):
-        for run_id in _without_ended(control, portion):
-            for run in _open_runs_from(control, run_id, keyed_calls, matching):
+        calls_by_run = _without_ended(control, portion)
+        plain = _plain_runs(control, keyed_calls, calls_by_run)
+        for run_id in calls_by_run:
+            for run in plain.get(run_id) or _open_runs_from(control, run_id, keyed_calls, matching):
                 known = open_by_id.get(run.id)
                 open_by_id[run.id] = _combined(known, run) if known else run
     return list(open_by_id.values())
 
 
-def _without_ended(control: Control, run_ids: Sequence[RunId]) -> list[RunId]:
-    """Leave out the runs that have ended and continue in no other, without a query for each."""
+def _without_ended(control: Control, run_ids: Sequence[RunId]) -> dict[RunId, list[Call]]:
+    """Return the calls of the runs that are open or continue in another, in a few queries."""
     traffic = control.store.traffic
     states = traffic.runs.states(run_ids)
     by_run = tagged_calls.by_run(traffic.calls.of_runs(run_ids))
-    return [
-        id_
+    return {
+        id_: by_run[id_]
         for id_ in run_ids
         if tagged_calls.may_continue(states.get(id_), by_run[id_])
         or any(call.status is CallStatus.JOINED for call in by_run[id_])
-    ]
+    }
+
+
+def _plain_runs(
+    control: Control, keyed_calls: dict[str, set[CallId]], calls_by_run: dict[RunId, list[Call]]
+) -> dict[RunId, list[OpenRun]]:
+    """Return `_open_runs_from` for the usual runs, without a query for each.
+
+    Their first calls have received the tags, and they contain no other work.
+    """
+    selector = tuple(keyed_calls)
+    keyed = set[str]().union(*keyed_calls.values())
+    plain = {}
+    for run_id, receivers in control.store.tags.receivers_in(calls_by_run).items():
+        run_calls = calls_by_run[RunId(run_id)]
+        ids = frozenset(call.id for call in run_calls)
+        of_first = [tag for tag, call_id in receivers if call_id == run_id]
+        is_tagged = run_id in ids and all(
+            any(tagged_calls.matches(tag, term) for tag in of_first) for term in selector
+        )
+        may_have_others = (
+            not keyed.isdisjoint(ids)
+            or any(call.status is CallStatus.JOINED for call in run_calls)
+            or (len(receivers) > 1 and tagged_calls.other_receivers(receivers, selector))
+        )
+        if is_tagged and not may_have_others:
+            run = OpenRun(
+                id=RunId(run_id),
+                calls=run_calls,
+                tagged=ids,
+                others=(),
+                other_receivers=frozenset(),
+            )
+            plain[run.id] = [run]
+    return plain
 
 
 def _combined(first: OpenRun, second: OpenRun) -> OpenRun:
@@ -374,14 +441,11 @@ def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]
         Refused: `refuse_tagged` applies.
     """
     refuse_tagged(control, runs)
-    requested = [_request_tagged_of(control, run, runs) for run in runs]
+    whole = _request_whole(control, [run for run in runs if run.is_all_tagged])
+    by_run = {outcome.run_id: outcome for outcome in whole}
+    run_of = _runs_by_call(runs)
+    requested = [by_run.get(run.id) or _request_calls(control, run, run_of) for run in runs]
     return [outcome for outcome in requested if _has_effect(outcome)]
-
-
-def _request_tagged_of(control: Control, run: OpenRun, all_runs: Sequence[OpenRun]) -> Cancelled:
-    if run.id in (run.tagged or ()):
-        return cancellations.request_run(control, run.id)
-    return _request_calls(control, run, all_runs)
 
 
 def _has_effect(outcome: Cancelled) -> bool:
@@ -389,10 +453,9 @@ def _has_effect(outcome: Cancelled) -> bool:
     return is_whole_run or bool(outcome.only or outcome.left)
 
 
-def _request_calls(control: Control, run: OpenRun, all_runs: Sequence[OpenRun]) -> Cancelled:
+def _request_calls(control: Control, run: OpenRun, run_of: Mapping[str, RunId]) -> Cancelled:
     tagged = run.tagged or frozenset()
     ended = {call.id for call in run.calls if not tagged_calls.may_run(call)}
-    elsewhere = {call.id for other in all_runs if other is not run for call in other.calls}
 
     uncaught = [call for call in run.calls if call.id in tagged and not call.is_caught]
     failed = [call for call in uncaught if call.status is CallStatus.FAILED]
@@ -411,6 +474,8 @@ def _request_calls(control: Control, run: OpenRun, all_runs: Sequence[OpenRun]) 
     cleaning_up |= {call.id for call in sent if call.cleans_up}
     queued = {call.id for call in sent}
     unfinished = [call for call in run.calls if call.status is not CallStatus.FINISHED]
+
+    elsewhere = {id_ for id_ in tagged if run_of.get(id_, run.id) != run.id}
 
     for id_ in sorted(tagged - ended - elsewhere - cleaning_up):
         try:

@@ -59,6 +59,9 @@ _INPUT_BYTES = 8 << 20
 PageCursor = tuple[Any, int]
 """Where a call is in a sorted listing: the value that it is sorted by, and its number."""
 
+_HAS_FAILED = SQL("status || '' = 'failed'")
+"""Beside IDs; in this form, no database reads all failures by the index of the status."""
+
 
 class Calls(Repository):
     """Recorded calls."""
@@ -277,7 +280,7 @@ class Calls(Repository):
         return [
             call
             for chunk in chunks(ids)
-            for call in list_calls(self.database, CallRow.id.in_(chunk))
+            for call in list_calls(self.database, among(self.database, CallRow.id, chunk))
         ]
 
     @reading
@@ -357,10 +360,16 @@ class Calls(Repository):
         return list_calls(self.database, *conditions_of(self.database, call_filter))
 
     @reading
+    def failed_in(self, run_ids: Sequence[str]) -> list[Call]:
+        """Return the failed calls of some runs, oldest first."""
+        in_runs = among(self.database, CallRow.run_id, run_ids)
+        return list_calls(self.database, in_runs, _HAS_FAILED)
+
+    @reading
     def of_runs(self, run_ids: Sequence[str]) -> list[Call]:
         """Return the calls of some runs, oldest first."""
         return former_records.present_calls(
-            list_calls(self.database, CallRow.run_id.in_(list(run_ids)))
+            list_calls(self.database, among(self.database, CallRow.run_id, run_ids))
         )
 
     @reading
@@ -511,6 +520,11 @@ class Calls(Repository):
         if not filter.status:
             where.append(CallRow.status.in_(sorted(TERMINAL)))
         return CallDeletion(self.database).delete(where, sys.maxsize)
+
+    def delete_failed(self, ids: Sequence[str]) -> int:
+        """Do the same as `delete` for those of these calls that have failed."""
+        where = [among(self.database, CallRow.id, ids), _HAS_FAILED, ~awaits_dropped_steps()]
+        return CallDeletion(self.database).delete(where, sys.maxsize, chunk=len(ids) + 1)
 
     def delete_runs(self, run_ids: Sequence[str]) -> int:
         """Do the same as `delete` for the calls of some runs."""

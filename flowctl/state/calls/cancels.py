@@ -20,6 +20,7 @@ A cancellation is a row of the table `dropped`. Workers read the rows in the ord
 `find_cancelled` alone decides what these keys mean for a call (`dropped.py`).
 """
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 from typing import Any
@@ -27,6 +28,7 @@ from typing import Any
 from msgspec.structs import replace
 from peewee import SQL
 
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import Refused
 from flowctl.model.addresses import QueueName, network_of, split_queue
 from flowctl.model.calls.call_columns import call_of
@@ -57,7 +59,7 @@ from flowctl.state.db.advisory_locks import lock_joins
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database, Repository, reading, writing
-from flowctl.state.db.rows import bump_revision, select, update, write_events
+from flowctl.state.db.rows import among, bump_revision, select, update, write_events
 from flowctl.state.db.traffic_tables import (
     IS_OPEN_CALL,
     IS_UNRUN,
@@ -185,21 +187,25 @@ class Cancels(Repository):
         Closing(rows, CANCELLED).cancel(canvas)
         return True
 
-    @writing
     def cancel_run(self, run_id: RunId) -> Cancelled:
         """Cancel a run: canvases and waiting joins now, other calls when workers reach them.
 
         Canvases with handlers are only closed, and end after these.
         """
-        in_run = CallRow.run_id == run_id
-        ids = CallRow.select(CallRow.id).where(in_run)
+        return self.cancel_runs([run_id])[0]
+
+    @writing
+    def cancel_runs(self, run_ids: Sequence[RunId]) -> list[Cancelled]:
+        """Do the same as `cancel_run` for some hundred runs."""
+        in_runs = among(self.database, CallRow.run_id, run_ids)
+        ids = CallRow.select(CallRow.id).where(in_runs)
         canvases = self._lock_canvases(CanvasRow.id.in_(ids))
         bump_revision(self.database)  # after the locks of the canvases, as in a commit
         reopen_left_values(self.database, ids)
 
-        in_scope = [in_run, *self._outside_of_clean_up(run_id)]
+        in_scope = [in_runs, *self._outside_of_clean_up(in_runs)]
         values = self._delete_join_values(CallRow.select(CallRow.id).where(*in_scope))
-        drop(self.database, [run_id])
+        drop(self.database, run_ids)
 
         rows = CanvasRows(self.database)
         trees = rows.trees(canvases).values()
@@ -208,22 +214,33 @@ class Cancels(Repository):
         rows.forget(sorted(set(canvases) - kept_canvases))
         self._end_waiting(in_scope, kept_canvases)
 
-        active_calls = CallRow.select(CallRow.id).where(in_run, CallRow.status.in_(list(ACTIVE)))
-        calls = len(self.database.rows(active_calls))
-        had_succeeded = bool(outermost) and _succeeded(rows, outermost & kept_canvases) == outermost
-        cancelled = Cancelled(
-            run_id=run_id,
-            calls=calls,
-            values=values,
-            canvases=len(canvases),
-            had_succeeded=had_succeeded,
-        )
+        succeeded = _succeeded(rows, outermost & kept_canvases)
+        too_late = {tree.run_id for tree in trees if tree.id in succeeded}
+        ending = outermost - succeeded
+        too_late -= {tree.run_id for tree in trees if tree.id in ending}
 
-        self._write_event(cancelled)
+        calls_by_run = self._count_by_run(in_runs, CallRow.status.in_(list(ACTIVE)))
+        values_by_run = self._count_by_run(among(self.database, CallRow.id, values))
+        canvases_by_run = Counter(tree.run_id for tree in trees)
+        cancelled = [
+            Cancelled(
+                run_id=run_id,
+                calls=calls_by_run[run_id],
+                values=values_by_run[run_id],
+                canvases=canvases_by_run[run_id],
+                had_succeeded=run_id in too_late,
+            )
+            for run_id in run_ids
+        ]
+
+        write_events(self.database, list(map(self._event_of, cancelled)))
         return cancelled
 
-    def _write_event(self, cancelled: Cancelled) -> None:
-        event = Event(
+    def _count_by_run(self, *where: Any) -> Counter[str]:
+        return Counter(run_id for (run_id,) in select(self.database, [CallRow.run_id], *where))
+
+    def _event_of(self, cancelled: Cancelled) -> Event:
+        return Event(
             id=0,
             at=self.database.clock.now(),
             kind="run",
@@ -232,38 +249,38 @@ class Cancels(Repository):
             note=_KEEPS_RESULT if cancelled.had_succeeded else BY_USER.message,
             run_id=cancelled.run_id,
         )
-        write_events(self.database, [event])
 
     @writing
     def find_succeeded(self, ids: Collection[CallId]) -> set[CallId]:
         """Return those of these calls whose canvases it is too late to cancel."""
         return _succeeded(CanvasRows(self.database), ids)
 
-    def _outside_of_clean_up(self, run_id: RunId) -> list[Any]:
+    def _outside_of_clean_up(self, in_runs: Any) -> list[Any]:
         """Return the conditions that exclude the held calls and values that follow from handlers.
 
         Raises:
-            Refused: the run has handlers, and this account cannot read its waiting messages.
+            Refused: a run has handlers, and this account cannot read its waiting messages.
         """
         database = self.database
-        in_run = CallRow.run_id == run_id
         is_handler = CallRow.canvas.contains(HANDLER_MARK)
-        if not select(database, [CallRow.id], in_run, is_handler, limit=1):
+        with_handlers = sorted(self._count_by_run(in_runs, is_handler))
+        if not with_handlers:
             return []
-        ids = CallRow.select(CallRow.id).where(in_run)
+        ids = CallRow.select(CallRow.id).where(among(database, CallRow.run_id, with_handlers))
         tables: tuple[Any, ...] = (SlotRow, HeldCallRow)
         account = Accounts(database).current()
         if account is None or not account.hides_payloads:
             return [CallRow.id.not_in(_cleaning_up(table, ids)) for table in tables]
         if any(select(database, [row.call_id], row.call_id.in_(ids), limit=1) for row in tables):
             raise Refused(
-                f"{account.name} may not read which waiting calls of run {run_id} clean up",
+                f"{account.name} may not read which waiting calls of run "
+                f"{first_of(with_handlers)} clean up",
                 remedy="cancel its calls by their IDs, or use an account that reads payloads",
             )
         return []
 
     def _end_waiting(self, in_scope: Sequence[Any], kept_canvases: set[CallId]) -> None:
-        """End the waiting calls of a run, except those of the canvases that its clean-up needs."""
+        """End the waiting calls of runs, except those of the canvases that their clean-up needs."""
         if not kept_canvases:
             self._cancel_waiting(in_scope)
             return
@@ -295,12 +312,12 @@ class Cancels(Repository):
 
     @writing
     def _end_values(self, ids: Sequence[CallId]) -> int:
-        count = self._delete_join_values(list(ids))
+        count = len(self._delete_join_values(list(ids)))
         self._cancel_waiting([CallRow.id.in_(list(ids))])
         return count
 
-    def _delete_join_values(self, ids: Any) -> int:
-        """Delete the values that calls of these ids have in joins; return their number."""
+    def _delete_join_values(self, ids: Any) -> list[str]:
+        """Delete the values that calls of these ids have in joins; return the call of each."""
         query = SlotRow.select(SlotRow.call_id, SlotRow.socket, SlotRow.key)
         query = query.where(SlotRow.call_id.in_(ids))
         joins = sorted({(socket, key) for _, socket, key in self.database.rows(query)})
@@ -309,7 +326,7 @@ class Cancels(Repository):
         take(self.database, with_values)
         for socket, key in joins:
             forget_progress(self.database, socket, key)
-        return len(with_values)
+        return with_values
 
     def _lock_canvases(self, where: Any) -> list[CallId]:
         # The outermost ones first, as in a commit.
