@@ -40,6 +40,7 @@ class StartWorker(Struct, frozen=True, kw_only=True):
     environment: BuiltEnvironment
     assignment: Assignment
     restarts: int
+    follows_crash: bool = False
 
 
 class UpdateProject(Struct, frozen=True):

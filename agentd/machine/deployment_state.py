@@ -11,6 +11,7 @@ that is cut short interrupts them. `ending` means that the agent shuts down with
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from math import inf
 
 from agentd.machine.daemon_actions import (
@@ -26,13 +27,14 @@ from agentd.machine.daemon_actions import (
 )
 from agentd.machine.exit_reasons import describe_exit, truncate
 from agentd.machine.inputs import BuiltEnvironment, CanaryBuild, Key, Version, WorkerReport
-from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.backoff import Outage
 from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import HALTED, DeploymentStatus, Desired
 
 KILLED_BY_USER = "was killed by a user"
 """Not a failure of the worker: the next one starts at once and it does not count as a crash."""
+_RECENT_CRASH = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,10 +47,8 @@ class Timeouts:
     """Time without a status update after which a worker counts as hung."""
     startup: float = 60.0
     """The same for a new worker that has not reported yet."""
-    backoff: float = 0.5
-    max_backoff: float = 300.0
-    stable_after: float = 600.0
-    """Uptime after which earlier failures are forgotten."""
+    stable_after: float = 10.0
+    """Uptime after which an outage has ended; its exits still count for a crash loop."""
     loop_exits: int = 5
     loop_window: float = 300.0
 
@@ -102,9 +102,8 @@ class DeploymentState:
     rollout: str = ""
     """The rollout whose canary is being built, or is in `canary`: see `follow_canary`."""
     canary: CanaryBuild | None = None
-    retry_at: float = 0.0
-    failures: int = 0
-    """Failed builds, starts and workers since the last reset; they lengthen the backoff."""
+    outage: Outage = field(default_factory=partial(Outage, least=0.5, cap=30.0))
+    """Spaces the attempts after failed builds, starts and workers."""
     exits: list[float] = field(default_factory=list)
     """When its workers ended unexpectedly, within `Timeouts.loop_window`."""
     crash_loop: bool = False
@@ -150,8 +149,17 @@ class DeploymentState:
 
     @property
     def running_version(self) -> Version | None:
-        """The version that its worker process runs; None without a process."""
-        return self.worker.version if self.worker and self.worker.pid else None
+        """The version that the executors of its worker process run; None without a process."""
+        worker = self.worker
+        if worker is None or not worker.pid:
+            return None
+        if worker.report and worker.report.previous_generation >= 0:
+            return worker.version._replace(generation=worker.report.previous_generation)
+        return worker.version
+
+    def may_retry(self, now: float) -> bool:
+        """Return whether the delay after the last failure is over."""
+        return now >= self.outage.retry_at
 
     @property
     def is_launching(self) -> bool:
@@ -234,7 +242,7 @@ def _start_missing(
     """Yield the commands for a deployment without a worker."""
     if state.must_stop or ending:
         yield from _clean_up(state)
-    elif state.assignment and state.version and not state.building and now >= state.retry_at:
+    elif state.assignment and state.version and not state.building and state.may_retry(now):
         is_built = state.environment_version == state.version
         if state.environment is None or not is_built:
             yield _build(state, state.assignment, state.version)
@@ -278,6 +286,7 @@ def _start(
         environment=environment,
         assignment=assignment,
         restarts=state.restarts,
+        follows_crash=any(now - at < _RECENT_CRASH for at in state.exits),
     )
 
 
@@ -307,7 +316,7 @@ def _supervise(
         yield from _update_project(state, worker)
     elif _is_built(state):
         pass  # the worker has not read the new version yet
-    elif state.outdated and not state.building and now >= state.retry_at:
+    elif state.outdated and not state.building and state.may_retry(now):
         assert state.assignment is not None
         assert state.version is not None
         yield _build(state, state.assignment, state.version)
@@ -424,8 +433,11 @@ def record_deletion(state: DeploymentState, environment: BuiltEnvironment) -> No
 def reset_failures(state: DeploymentState) -> None:
     """Forget all failures."""
     state.exits.clear()
-    state.failures = 0
-    state.retry_at = 0.0
+    _end_outage(state)
+
+
+def _end_outage(state: DeploymentState) -> None:
+    state.outage.end()
     state.crash_loop = False
     state.error = ""
     state.note = ""
@@ -449,10 +461,11 @@ def update_worker(
         return False
     worker.report = report
     worker.silence = 0.0
-    if state.assignment and report.executors == state.assignment.executors:
+    is_complete = state.assignment and report.executors == state.assignment.executors
+    if is_complete and report.previous_generation < 0:
         state.reached_executors = report.executors
     if now - worker.since >= stable_after and not state.outdated:
-        reset_failures(state)
+        _end_outage(state)
     return before is None or report.is_news_after(before)
 
 
@@ -477,28 +490,19 @@ def record_exit(
         state.note = f"worker {worker.killed}"
         return
 
-    if now - worker.since >= limits.stable_after:
-        reset_failures(state)
+    # A worker that has ended calls was no part of an outage, however soon it has died.
+    if worker.report and (worker.report.calls or now - worker.since >= limits.stable_after):
+        state.outage.end()
     state.restarts += 1
     state.exits = [at for at in state.exits if now - at < limits.loop_window] + [now]
     ending = f"worker {worker.killed}" if worker.killed else describe_exit(code)
 
+    state.outage.record_failure(now, jitter())
     state.crash_loop = state.crash_loop or len(state.exits) >= limits.loop_exits
     if state.crash_loop:
-        state.retry_at = now + limits.max_backoff
         minutes = round(limits.loop_window / 60)
         state.error = truncate(
             f"crash loop: {limits.loop_exits} exits in {minutes} minutes; {ending}", tail
         )
     else:
         state.note = truncate(ending, tail)
-        delay_retry(state, now, limits, jitter)
-
-
-def delay_retry(
-    state: DeploymentState, now: float, limits: Timeouts, jitter: Callable[[], float]
-) -> None:
-    """Delay the next attempt: exponential backoff with full jitter, capped."""
-    state.failures += 1
-    longest = Backoff(limits.backoff, limits.max_backoff).delay(state.failures)
-    state.retry_at = now + longest * jitter()

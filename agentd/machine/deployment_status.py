@@ -11,6 +11,7 @@ from flowctl.model.states import SERVING, DeploymentStatus, Desired, WorkerStatu
 from flowctl.planning.desired_concurrency import ready_concurrency
 
 IDLE = "idle, starts with the first message"
+_KEEPS_RUNNING = "the previous version keeps running"
 _ACTIVITIES = {
     DeploymentStatus.BUILDING: "building",
     DeploymentStatus.STARTING: "starting",
@@ -30,7 +31,18 @@ def describe(state: DeploymentState, *, ending: bool) -> tuple[DeploymentStatus,
         return DeploymentStatus.STARTING, _stop_delay_reason(state.worker)
     if state.outdated:
         return _describe_outdated(state, state.worker)
-    return _worker_beat(state, state.worker)
+    return _describe_release(state.worker.report) or _worker_beat(state, state.worker)
+
+
+def _describe_release(report: WorkerReport | None) -> tuple[DeploymentStatus, str] | None:
+    """Return the status while the executors of the previous version serve; else None."""
+    if report is None or report.previous_generation < 0:
+        return None
+    if report.release_error:
+        return DeploymentStatus.ERROR, truncate(f"{_KEEPS_RUNNING}: {report.release_error}", "")
+    if report.status is WorkerStatus.RUNNING:
+        return DeploymentStatus.STARTING, f"{_KEEPS_RUNNING} until the new one has loaded"
+    return None
 
 
 def _describe_without_worker(
@@ -54,7 +66,7 @@ def _describe_outdated(
     state: DeploymentState, worker: WorkerProcess
 ) -> tuple[DeploymentStatus, str]:
     if state.error:
-        return DeploymentStatus.ERROR, truncate("the previous version keeps running", state.error)
+        return DeploymentStatus.ERROR, truncate(_KEEPS_RUNNING, state.error)
     reason = "its next version is being built" if state.building else _stop_delay_reason(worker)
     if worker.has_lost_environment:
         progress = "it is being built again" if state.building else reason

@@ -66,7 +66,7 @@ def follow_idle(state: DeploymentState) -> Iterator[Command]:
 def rests(state: DeploymentState, now: float) -> bool:
     """Return whether it is idle and ready for a message, so that time alone changes nothing."""
     is_built = state.environment is not None and state.environment_version == state.version
-    is_pending = state.worker or state.building or state.error or now < state.retry_at
+    is_pending = state.worker or state.building or state.error or not state.may_retry(now)
     return bool(state.idle) and is_built and not is_pending
 
 

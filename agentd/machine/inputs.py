@@ -91,6 +91,10 @@ class WorkerReport(Struct, frozen=True, kw_only=True):
     """That of the project files that its executors load; -1 if it cannot change to other files."""
     built_generation: int = -1
     """That of the environment that its executors use; -1 if it cannot change to another."""
+    previous_generation: int = -1
+    """That of the executors that serve until one of `executor_generation` has loaded; else -1."""
+    release_error: str = ""
+    """Why that one cannot load, while these serve."""
     is_idle: bool = False
     """Whether it ends because it had no calls for a while."""
     canary: str = ""
@@ -104,7 +108,7 @@ class WorkerReport(Struct, frozen=True, kw_only=True):
         The scheduler must know that a worker is busy before it chooses one to remove.
         """
         fields = ("status", "executors", "reason", "generation", "restarts", "project_generation")
-        names = (*fields, "built_generation", "canary", "canary_error")
+        names = (*fields, "built_generation", "previous_generation", "canary", "canary_error")
         is_changed = any(getattr(self, name) != getattr(before, name) for name in names)
         return is_changed or (self.busy > 0 and not before.busy)
 

@@ -27,7 +27,6 @@ from agentd.machine.deployment_state import (
     Timeouts,
     WorkerProcess,
     decide,
-    delay_retry,
     record_deletion,
     record_exit,
     set_assignment,
@@ -225,7 +224,7 @@ class Machine:
             # A failure of an outdated version does not concern the next one.
             if state.version == event.version:
                 state.error = event.reason
-                delay_retry(state, now, self._timeouts, self._jitter)
+                state.outage.record_failure(now, self._jitter())
 
     @_handle.register
     def _canary_build(self, event: CanaryBuild, now: float) -> None:
@@ -236,8 +235,7 @@ class Machine:
     def _inputs_changed(self, event: BuildInputsChanged, now: float) -> None:
         state = self.deployments.get(event.key)
         if state and state.version == event.version:
-            state.failures = 0
-            state.retry_at = 0.0
+            state.outage.end()
 
     @_handle.register
     def _environment_deleted(self, event: EnvironmentDeleted, now: float) -> None:
@@ -259,7 +257,7 @@ class Machine:
         state.error = event.reason
         # Its interpreter may be gone: the next attempt builds again.
         state.environment = state.environment_version = None
-        delay_retry(state, now, self._timeouts, self._jitter)
+        state.outage.record_failure(now, self._jitter())
 
     @_handle.register
     def _on_adopted(self, event: Adopted, now: float) -> None:

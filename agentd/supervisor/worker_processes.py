@@ -279,6 +279,7 @@ class WorkerProcesses:
             preload=command.environment.preload,
             files=command.environment.files,
             token=token,
+            follows_crash=command.follows_crash,
             secret_keys=str(self._settings.secret_keys),
             allowed_sources=self._settings.allowed_sources,
             allowed_users=self._users.allowed,

@@ -68,6 +68,9 @@ class WorkerSnapshot:
     first_call_bytes: int = 0
     executors: tuple[ExecutorReport, ...] = ()
     task_usage: tuple[TaskUsage, ...] = ()
+    previous_generation: int = -1
+    release_error: str = ""
+    """See `WorkerReport` for both."""
 
 
 def snapshot(
@@ -100,6 +103,8 @@ def snapshot(
         forks=pool.forks.report(pool.size),
         first_call_bytes=max(side.first_call_bytes(now) for side in pools),
         executors=tuple(map(_executor_report, executors)),
+        previous_generation=pool.previous.generation if pool.previous else -1,
+        release_error=pool.start_error if pool.previous and pool.serving_executors() else "",
         is_assigned=assignment is not None,
         generation=assignment.processor.generation if assignment else 0,
         restarts=assignment.processor.restarts if assignment else 0,
@@ -252,6 +257,8 @@ class StatusReporter:
                 executor_generation=self.executor_generation,
                 project_generation=self.project_generation,
                 built_generation=self.built_generation,
+                previous_generation=current.previous_generation,
+                release_error=current.release_error,
                 calls=self._calls,
                 failed=self._failed,
                 at=current.at,

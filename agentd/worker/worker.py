@@ -39,6 +39,7 @@ from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallba
 from agentd.worker.executors.executor_setup import make_executor, needs_new_executors, tasks_of
 from agentd.worker.executors.loaded_files import LoadedCode
 from agentd.worker.executors.paused_calls import withdraw_paused
+from agentd.worker.executors.previous_version import PreviousVersion
 from agentd.worker.executors.sides import Sides
 from agentd.worker.idle_timer import IdleTimer, idle_tick
 from agentd.worker.inbox import Inbox, Wakeup
@@ -47,7 +48,11 @@ from agentd.worker.intake.consumer import Consumer, Tag
 from agentd.worker.intake.handover import Handover
 from agentd.worker.intake.partition_demand import PartitionIntake, taken_calls
 from agentd.worker.intake.slow_rates import SlowRate, note_reservation, request_start
-from agentd.worker.intake.socket_changes import has_lost_socket, needs_new_parameters, new_tasks
+from agentd.worker.intake.socket_changes import (
+    has_lost_socket,
+    new_tasks,
+    tasks_with_new_parameters,
+)
 from agentd.worker.intake.triage import Key, Triage, key_of
 from agentd.worker.prefetch_control import PrefetchControl
 from agentd.worker.shutdown import Shutdown
@@ -98,6 +103,9 @@ class Worker:
         self._assignment: Assignment | None = None
         self._executor_assignment: Assignment | None = None
         """The assignment with which executors start; the first one is known before it applies."""
+        self._started: PreviousVersion | None = None
+        self._loaded: PreviousVersion | None = None
+        """The versions of the last executor that has started, and of the last that has loaded."""
 
         self._next_tick = 0.0
         self._supervise_at = self._timeout_at = inf
@@ -143,6 +151,7 @@ class Worker:
         )
 
         self._committer = self._make_committer(control)
+        self._committer.follows_crash = self._identity.follows_crash
         self._admission.reserve_start = self._reserve_start
         self._value_transfers = ValueTransfers(
             control,
@@ -186,6 +195,7 @@ class Worker:
             on_counted=inbox.callback_for(self._on_counted),
             post=inbox.post,
             on_error=inbox.callback_for(partial(self._set_error, "committer")),
+            on_publish_error=inbox.callback_for(partial(self._set_error, "outputs")),
             on_full_queues=inbox.callback_for(self._on_full_queues),
             resume_stream=lambda stream, portions: inbox.run(
                 partial(self._resume, stream, portions)
@@ -340,12 +350,9 @@ class Worker:
         generation = assignment.processor.generation
         if self._take_environment(assignment) or is_new:
             self._reporter.executor_generation = generation
-            # Or the error of the former code would count as that of the new.
-            self._reporter.set_start_error("")
-            self._stable.pool.replace_all()
+            self._stable.pool.replace_all(self._loaded)
             self._triage.unloaded |= added
-            if before and needs_new_parameters(before, assignment):
-                self._partitions.has_loaded = False  # their parameters are not known yet
+            self._triage.unloaded |= tasks_with_new_parameters(before or assignment, assignment)
 
         # While the agent builds the new code, the executors keep their version.
         if not self._identity.has_project(generation):
@@ -355,8 +362,13 @@ class Worker:
             self._stable.pool.set_version(assignment.processor.network_version)
 
         self._stable.pool.resize(assignment.processor.spec, assignment.deployment.concurrency)
-        self._sides.assign(assignment, self._identity, self._reporter.executor_generation)
+        self._assign_sides()
         self._tick()
+
+    def _assign_sides(self) -> None:
+        previous = self._stable.pool.previous
+        serving = previous.generation if previous else self._reporter.executor_generation
+        self._sides.assign(self._latest_assignment(), self._identity, serving)
 
     def _on_agent_change(self) -> None:
         self._watcher.announce()
@@ -407,7 +419,11 @@ class Worker:
     def _make_executor(self, number: int) -> Executor | None:
         setup = self._latest_assignment()
         self._loaded_code.record_start(number, setup)
-        return make_executor(setup, self._identity, self._stable.callbacks, self._clock, number)
+
+        shared = self._identity, self._stable.callbacks, self._clock
+        make_again = partial(make_executor, executor_setup.without_forks(setup), *shared)
+        self._started = PreviousVersion(make_again, self._reporter.executor_generation)
+        return make_executor(setup, *shared, number)
 
     def _latest_assignment(self) -> Assignment:
         assert (
@@ -532,6 +548,8 @@ class Worker:
             self._committer.store_arrivals(decisions.arrivals)
         if decisions.holds:
             self._committer.hold(decisions.holds)
+        if decisions.cleared:
+            self._committer.clear_starts(decisions.cleared)
         if decisions.starts:
             self._committer.count_starts(decisions.starts)
         if decisions.tag_checks:
@@ -602,8 +620,10 @@ class Worker:
         self._admission.put_back(calls)
 
     def _on_ready(self, head: dict[str, Any]) -> None:
-        self._reporter.set_start_error("")
+        self._loaded = self._started
         self._loaded_code.ready()
+        if self._sides.canary_pools:  # a promoted canary has served until now
+            self._assign_sides()
 
         if (names := tuple(map(str, head.get("commands", ())))) != self._mailbox.names:
             self._mailbox.names = names
@@ -627,10 +647,14 @@ class Worker:
 
         self._tick()
 
-    def _on_broken(self, reason: str) -> None:
-        """Accept no calls while the code cannot be loaded; serving executors continue."""
-        self._reporter.set_start_error(reason, serves=bool(self._stable.pool.serving_executors()))
+    def _on_broken(self, _reason: str) -> None:
         self._tick()
+
+    def _follow_start_error(self) -> None:
+        """Accept no calls while the code cannot be loaded, unless executors still serve."""
+        pool = self._stable.pool
+        serves = bool(pool.start_error and pool.serving_executors())
+        self._reporter.set_start_error(pool.start_error, serves=serves)
 
     # Time
 
@@ -656,6 +680,7 @@ class Worker:
             self._sides.cut_short()
 
         self._sides.maintain(self._timeout())
+        self._follow_start_error()
         self._executors = self._sides.in_use
         if self._triage.canary_tasks != self._sides.canary_tasks:
             self._triage.canary_tasks = self._sides.canary_tasks

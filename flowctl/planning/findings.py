@@ -415,6 +415,22 @@ def failed_calls(
     )
 
 
+def poisoned_calls(network: str, socket: SocketName, last: str, count: int) -> Finding:
+    """Return the finding about `count` calls that ended their workers; `last` is the newest."""
+    calls = f"call {last}" + (f" and {count - 1:,} more" if count > 1 else "")
+    return Finding(
+        "calls",
+        Severity.WARNING,
+        f"{calls} of {address_of(network, socket)} killed the worker at each start, and failed",
+        f"flowctl show call {last[:12]}; if memory is the cause, give the processor `memory`",
+        kind="call",
+        name=last,
+        network=network,
+        processor=processor_of(socket),
+        failing_task=socket,
+    )
+
+
 def failing_attempts(network: str, socket: SocketName, failures: TaskFailures) -> Finding:
     """Return the finding about a task whose attempts fail, and are retried or caught."""
     facts = []

@@ -143,6 +143,10 @@ class ActiveCall(Struct):
     """It was redelivered so often that it may crash its worker: its start is recorded first."""
     lost_starts: int = 0
     """Of a suspect call: its recorded starts without an outcome."""
+    trial: float = 0.0
+    """Seconds for which its next start is on trial (`intake/trials.py`); 0 if it needs none."""
+    is_counted: bool = False
+    """Its start is recorded as that of a suspect, or is about to be."""
     starts_once: bool = False
     """Its socket has `at_most_once`: its start is stored first (`commit/single_starts.py`)."""
     start_token: str = ""

@@ -232,6 +232,8 @@ class CommitterCallbacks:
     """Called periodically and after `wake`; may use the database."""
     tick_interval: Callable[[], float]
     """Seconds until the next `tick`."""
+    on_publish_error: Callable[[str], None] = lambda _why: None
+    """Why outputs wait for the broker; empty when none does any more."""
     is_resting: Callable[[], bool] = lambda: False
     """Whether the agent watches the database for this worker."""
     late_queues: Callable[[], Collection[QueueName]] = frozenset

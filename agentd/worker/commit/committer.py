@@ -13,7 +13,6 @@ in the order of `_handlers`. A new kind of job needs a handler in that list.
 
 import os
 import threading
-from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -41,7 +40,13 @@ from agentd.worker.commit.repeated_keys import (
 from agentd.worker.commit.replies import replies_from_record, replies_of, superseded_replies
 from agentd.worker.commit.requests import CallRequest, Serving, serve
 from agentd.worker.commit.single_starts import record_starts, refuse_started, withdraw_starts
-from agentd.worker.commit.start_counts import crash_loop_failure, start_event
+from agentd.worker.commit.start_counts import (
+    CRASH_LOOP,
+    cleared_event,
+    crash_loop_failure,
+    start_event,
+    trial_seconds,
+)
 from agentd.worker.commit.streams import QueueWatch, commit_values, end_stream, stream_commits
 from agentd.worker.commit.tag_checks import answer_tag_checks
 from agentd.worker.commit.timers import TimerThread
@@ -97,12 +102,14 @@ class Committer:
         self._outputs = Outputs(
             control,
             self._acknowledge,
-            callbacks.on_error,
+            callbacks.on_publish_error,
             callbacks.on_full_queues,
             self._on_diverted,
             callbacks.late_queues,
         )
         self._cycles_due = 0.0
+        self.follows_crash = False
+        """Whether the previous worker has just died, so that redelivered calls are suspect."""
         self._started_at = control.clock.monotonic()
         self._timers = TimerThread(control, consumer.queues)
         self._held = HeldCallFeed(
@@ -136,6 +143,7 @@ class Committer:
             self._held.set_unread,
             self._reserve_starts,
             self._check_tags,
+            self._clear_starts,  # before the next trial can end the worker
             self._record_starts,
             self._count_ready,
             self._record_running,
@@ -230,10 +238,11 @@ class Committer:
 
     def give_up(self, calls: Sequence[ActiveCall]) -> None:
         """Let other workers run these calls, which were not started."""
-        counted = [call for call in calls if call.start_token]
+        counted = [call for call in calls if call.start_token or call.is_counted]
         for call in counted:
             call.is_given_up = True
-        self._queue.add(self._withdraw_starts, counted)
+        self._queue.add(self._withdraw_starts, [call for call in counted if call.start_token])
+        self.clear_starts([call for call in counted if call.is_counted])
         self._queue.add(self._duplicates.release, [call.message.id for call in calls])
         self.give_back([call.place for call in calls if call.place])
         if steps := [step.as_repeat() for step in _outbox_entries(calls)]:
@@ -260,7 +269,13 @@ class Committer:
         for call in calls:
             if call.starts_once:
                 call.start_token = new_id()
+            else:
+                call.is_counted = True
         self._queue.add(self._record_starts, calls)
+
+    def clear_starts(self, calls: Sequence[ActiveCall]) -> None:
+        """Record that the counted starts of these calls have not ended a worker."""
+        self._queue.add(self._clear_starts, calls)
 
     def reserve_start(self, requests: Sequence[RateRequest], on_answer: _OnReserved) -> None:
         """Reserve one start within all these slow rates."""
@@ -335,9 +350,8 @@ class Committer:
         late = self._outputs.late()
         try:
             self._duplicates.lease(call.message.id for batch in late for call in batch.calls)
-        except Unavailable as error:
-            self._set_error(str(error))
-            return
+        except Unavailable:
+            return  # not reported: no later attempt may follow that would end the error
         for batch in late:
             batch.is_leased = True
 
@@ -616,13 +630,19 @@ class Committer:
 
         runnable = []
         refused = []
+        if self.follows_crash and self._control.clock.monotonic() - self._started_at < CRASH_LOOP:
+            for call in calls:
+                call.suspect |= call.redelivered
+
         suspects = [call.message.id for call in calls if call.suspect or call.may_follow_claim]
-        lost_starts = self._control.store.events.lost_starts(suspects) if suspects else Counter()
+        lost_starts = self._control.store.events.lost_starts(suspects) if suspects else {}
 
         for call in calls:
-            call.lost_starts = lost_starts[call.message.id]
-            call.suspect |= call.lost_starts > SUSPECT_AFTER
-            if failure := crash_loop_failure(call):
+            lost = lost_starts.get(call.message.id, ())
+            call.lost_starts = len(lost)
+            call.trial = trial_seconds(lost)
+            call.suspect |= bool(call.trial) or call.lost_starts > SUSPECT_AFTER
+            if failure := crash_loop_failure(lost):
                 refused.append((call, failure))
             else:
                 runnable.append(call)
@@ -637,10 +657,14 @@ class Committer:
 
     def _record_starts(self, calls: list[ActiveCall]) -> None:
         now = self._control.clock.now()
-        if suspects := [call for call in calls if not call.starts_once]:
+        if suspects := [call for call in calls if call.is_counted and not call.is_given_up]:
             self._control.store.events.add([start_event(call, now) for call in suspects])
         record_starts(self._control, calls)
         self._callbacks.run(calls)
+
+    def _clear_starts(self, calls: list[ActiveCall]) -> None:
+        now = self._control.clock.now()
+        self._control.store.events.add([cleared_event(call, now) for call in calls])
 
     def _withdraw_starts(self, calls: list[ActiveCall]) -> None:
         withdraw_starts(self._control, calls)

@@ -89,6 +89,8 @@ class _QueueBacklog:
     """The number of unconfirmed messages of each sender."""
     is_full: bool = False
     """Whether the messages wait for room, and not for the broker."""
+    error: str = ""
+    """Why the broker has not taken the last attempt, unless the queue is full."""
     offer: int = 1
     """Number of messages in the next attempt."""
     refusals: int = 0
@@ -118,6 +120,8 @@ class Outputs:
     ) -> None:
         """`on_waits` gets `waits` when their queues or sockets change.
 
+        `on_error` gets why messages wait for the broker, and an empty text when none does any more.
+
         `on_diverted` gets the outputs to store as timers; call `confirm_diverted` afterwards.
         Neither may block. Messages for `late_queues` wait without an attempt.
         """
@@ -133,7 +137,7 @@ class Outputs:
         self._open: set[OutputBatch] = set()
         self._open_streams: set[OutputBatch] = set()
         self._lines: dict[_Part, _QueueBacklog] = {}
-        self._has_error = False
+        self._reported_error = ""
         self._reported: list[tuple[QueueName, tuple[str, ...]]] = []
 
     def publish(self, batches: list[OutputBatch]) -> None:
@@ -246,6 +250,12 @@ class Outputs:
             self._reported = names
             self._on_waits(waits)
 
+        # Derived from what waits, so that it cannot outlast a message that has left another way.
+        error = next((backlog.error for backlog in self._lines.values() if backlog.error), "")
+        if bool(error) != bool(self._reported_error):
+            self._reported_error = error
+            self._on_error(error)
+
     def _on_first_attempt(
         self, batches: list[OutputBatch], outputs: list[Output], future: Future[None]
     ) -> None:
@@ -255,15 +265,11 @@ class Outputs:
             return
 
         result = _PublishResult(outputs, error)
-        is_outage = bool(result.back) and not result.is_full
-        if is_outage:
-            self._on_error(str(error))
-
         with self._lock:
-            self._has_error |= is_outage
             self._wait(result.back)
             for part in set(map(_part, result.back)) & self._lines.keys():
                 self._lines[part].is_full = result.is_full
+                self._lines[part].error = result.outage
             self._report_waits()
 
         self._confirm(batches + self._record_published(result.taken, result.lost))
@@ -317,11 +323,7 @@ class Outputs:
             is_over = not backlog.waiting
             if is_over:
                 del self._lines[backlog.part]
-            has_recovered = self._has_error and all(line.is_full for line in self._lines.values())
-            self._has_error &= not has_recovered
             self._report_waits()
-        if has_recovered:
-            self._on_error("")
         # First, so that batches are done in the order in which they came.
         self._confirm(self._record_published(result.taken, result.lost))
         if not is_over:
@@ -342,6 +344,7 @@ class Outputs:
             backlog.waiting = deque(self._without_diverted(backlog.waiting))
             backlog.sockets = Counter(batch.socket for batch, _ in backlog.waiting)
 
+        backlog.error = result.outage
         backlog.refusals = 0 if result.taken else backlog.refusals + 1
         if result.taken:
             backlog.moved_at = self._clock.now()
@@ -413,6 +416,7 @@ class _PublishResult:
         self.lost: list[Output] = []
         """Larger than the broker allows; these stay in the outbox."""
 
+        self._error = error
         reasons = error.reasons if isinstance(error, PublishFailed) else {}
         self.is_missing = "unroutable" in reasons.values()
         self.is_full = bool(reasons) and not self.is_missing
@@ -426,6 +430,11 @@ class _PublishResult:
             kind = self.back if reason else self.taken
             (self.lost if reason == "too large" else kind).append(waiting)
         self.is_full &= bool(self.back)
+
+    @property
+    def outage(self) -> str:
+        """Why messages must be retried although their queues are not full; else empty."""
+        return str(self._error) if self.back and not self.is_full else ""
 
 
 def _later(delay: float, act: Callable[[], None]) -> None:

@@ -345,18 +345,23 @@ class ExecutorManager:
             pass  # retired while it started: its result would count as that of newer code
         elif frame.kind is Kind.BROKEN:
             process.phase = Phase.BROKEN
-            self._report_start_failure(process.mask.hide(_reason(frame.head)))
+            self._on_start_failure(process, process.mask.hide(_reason(frame.head)))
         elif process.memory.is_over(self._clock.monotonic()):
             self._reject_oversized(process)
         elif frame.kind is Kind.LOADED:
             self.pool.record_loaded(executor, frame.head)
             self._adjust_pool()
         else:
-            self.pool.forks.record_ready(process, frame.head)
-            process.memory.mark_loaded()
-            self.pool.record_ready(process, self._clock.monotonic())
-            self._begin_meter(executor)
-            self._callbacks.ready(frame.head)
+            self._on_ready(executor, frame.head)
+
+    def _on_ready(self, executor: Executor, head: dict[str, Any]) -> None:
+        process = executor.process
+        process.memory.mark_loaded()
+        self.pool.record_ready(process, self._clock.monotonic())
+        self._begin_meter(executor)
+        if not process.is_outdated:
+            self.pool.forks.record_ready(process, head)
+            self._callbacks.ready(head)
 
     def _replace_oversized(self) -> None:
         """Kill idle executors that exceed their memory limit."""
@@ -374,7 +379,7 @@ class ExecutorManager:
         """Kill an executor whose loaded code leaves no memory for a call."""
         process.phase = Phase.BROKEN
         process.kill()
-        self._report_start_failure(f"the code cannot be loaded: {process.memory.reason()}")
+        self._on_start_failure(process, f"the code cannot be loaded: {process.memory.reason()}")
 
     def _on_exit(self, executor: Executor) -> None:
         process = executor.process
@@ -389,7 +394,7 @@ class ExecutorManager:
         elif len(calls_before_exit) == 1 and executor.capacity > 1:
             self.pool.suspects.remember(calls_before_exit[0])
         if process.phase is Phase.STARTING:
-            self._report_start_failure(self._exit_reason(process, status))
+            self._on_start_failure(process, self._exit_reason(process, status))
         self._adjust_pool()
 
     def _exit_reason(self, process: ExecutorProcess, status: int) -> str:
@@ -408,15 +413,21 @@ class ExecutorManager:
             self.pool.adjust(self._clock.monotonic())
         except OSError as error:
             if self.pool.serving_executors():
-                delay = self.pool.record_failure(self._clock.monotonic())
+                delay = self.pool.record_failure(str(error), self._clock.monotonic())
                 log.warning("cannot start an executor (retry in %.0f s): %s", delay, error)
             else:
                 self._report_start_failure(f"cannot start an executor: {error}")
         except FlowError as error:
             self._report_start_failure(f"{error.message}; {error.remedy}")
 
+    def _on_start_failure(self, process: ExecutorProcess, reason: str) -> None:
+        if process.is_outdated:
+            self.pool.record_outdated_failure(reason, self._clock.monotonic())
+        else:
+            self._report_start_failure(reason)
+
     def _report_start_failure(self, reason: str) -> None:
-        delay = self.pool.record_failure(self._clock.monotonic())
+        delay = self.pool.record_failure(reason, self._clock.monotonic())
         log.error("executors cannot start (retry in %.0f s): %s", delay, reason)
         # Another worker may be able to run them.
         self._end_suspects(lambda _message: True, cut_short)

@@ -205,6 +205,12 @@ def make_executor(
     return SerialExecutor(process, callbacks, clock) if process else None
 
 
+def without_forks(assignment: Assignment) -> Assignment:
+    """Return an assignment whose executors each import the code."""
+    spec = replace(assignment.processor.spec, fork_executors=False)
+    return replace(assignment, processor=replace(assignment.processor, spec=spec))
+
+
 def start_process(
     assignment: Assignment, identity: Identity, number: int, now: float
 ) -> ExecutorProcess | None:

@@ -4,6 +4,9 @@ A retiring executor gets no further calls, and stops after its present calls. `r
 executor that has reached a limit of `replace_after`. If an executor dies with several calls, these
 run again in further executors (`suspects.py`). Fork servers (`fork_servers.py`) are watched like
 executors, but are not counted as executors.
+
+After `replace_all`, the serving executors are outdated, and continue until one new executor has
+loaded. Only that one starts beside them, because the host may lack the memory for two full pools.
 """
 
 import logging
@@ -11,14 +14,20 @@ import selectors
 from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import count
+from math import inf
 from typing import Any
 
 from agentd.execution.frames import Kind
 from agentd.worker.executors.executor import Executor
 from agentd.worker.executors.fork_servers import ForkServers
+from agentd.worker.executors.previous_version import (
+    PreviousVersion,
+    is_blocked_by_previous,
+    start_outage,
+)
 from agentd.worker.executors.process import ExecutorProcess, Phase
 from agentd.worker.executors.suspects import Suspects
-from flowctl.base.system.backoff import Backoff
+from flowctl.errors import FlowError
 from flowctl.model.networks.flow import ProcessorSpec
 
 log = logging.getLogger(__name__)
@@ -33,8 +42,6 @@ REPEATS_SHOWN = 3600.0
 """Seconds for which a call that `memory` has repeated, or an early renewal, is reported."""
 EARLY_RENEWALS = 3
 """Consecutive renewals for the memory of a first call from which they are reported."""
-_BACKOFF = Backoff(1.0, 300.0)
-"""First and longest delay, in seconds, after a failed start."""
 # To look up a member takes as long as a call of a function.
 _READY = Phase.READY
 _RETIRING = Phase.RETIRING
@@ -60,9 +67,11 @@ class Pool:
         self.forks = ForkServers()
         self._memory_repeats: deque[tuple[float, int]] = deque()
 
-        self.failures = 0
-        """Number of consecutive failed starts."""
-        self._not_before = 0.0
+        self.start_error = ""
+        """Why the last start has failed; empty once an executor has loaded, or none is missing."""
+        self._outage = start_outage()
+        self.previous: PreviousVersion | None = None
+        """Set from `replace_all` until an executor of the present version has loaded."""
         self._leaving: list[ExecutorProcess] = []
         """Ended executors that left processes, which may still use their GPUs."""
         self.is_waiting = False
@@ -97,7 +106,7 @@ class Pool:
     def set_version(self, version: int) -> None:
         """Set the version of the executors that were not retired, and of future ones."""
         self._version = version
-        for executor in self._in_phase(Phase.STARTING, Phase.READY):
+        for executor in self._active(is_outdated=False):
             executor.process.version = version
 
     def has_executors(self) -> bool:
@@ -146,10 +155,11 @@ class Pool:
 
     @property
     def is_idle(self) -> bool:
-        """Whether all desired executors serve and none has a call."""
+        """Whether all desired executors serve the present version, and none has a call."""
         return (
             len(self._executors) == len(self.serving_executors()) == self.size
             and not self.busy_executors()
+            and self.previous is None
         )
 
     def busy_executors(self) -> list[Executor]:
@@ -159,6 +169,11 @@ class Pool:
     def _in_phase(self, *phases: Phase) -> list[Executor]:
         return [e for e in self._executors.values() if e.process.phase in phases]
 
+    def _active(self, *, is_outdated: bool) -> list[Executor]:
+        """Return the starting and serving executors of the previous, or of the present version."""
+        active = self._in_phase(Phase.STARTING, Phase.READY)
+        return [executor for executor in active if executor.process.is_outdated is is_outdated]
+
     def adjust(self, now: float) -> None:
         """Start missing executors and retire surplus ones."""
         if self.suspects.groups:
@@ -167,23 +182,69 @@ class Pool:
             return
 
         desired = (0 if self._is_stopped else self.size) + len(self.suspects.groups)
-        current = self._in_phase(Phase.STARTING, Phase.READY)
-        surplus = max(0, len(current) - desired)
-        for executor in sorted(current, key=lambda executor: len(executor.calls))[:surplus]:
-            self.retire(executor)
+        current = self._active(is_outdated=False)
+        outdated = self._active(is_outdated=True)
+        self._retire_surplus(current, desired)
+        self._retire_surplus(outdated, desired)
 
-        if now < self._not_before:
-            return
+        if not desired:
+            self.previous = None
+        if sum(executor.process.phase is _READY for executor in current) >= desired:
+            self._end_outage()
 
         self._leaving = [process for process in self._leaving if not process.release_gpus()]
-        # After a failure start one first: a broken import must not cause many failing starts.
+        if self.previous and self._outage.has_begun:
+            self._refill(self.previous, desired - len(outdated), now)
+        if now >= self._outage.retry_at:
+            self._start_missing(desired, now)
+
+    def _retire_surplus(self, executors: list[Executor], desired: int) -> None:
+        surplus = max(0, len(executors) - desired)
+        for executor in sorted(executors, key=lambda executor: len(executor.calls))[:surplus]:
+            self.retire(executor)
+
+    def _start_missing(self, desired: int, now: float) -> None:
+        current = self._active(is_outdated=False)
+        outdated = self._active(is_outdated=True)
+
         # The next call must not run beside one that still cleans up.
         missing = desired - len(current) - len(self._in_phase(Phase.INTERRUPTED))
         if self.limit or self.suspects.groups:
             missing = min(missing, self._most_alive - len(self._executors))
 
-        count = min(missing, 1) if self.failures else missing
-        self.is_waiting = not all(self._start(now) for _ in range(count))
+        if outdated:
+            missing = min(missing, 1 - len(current))
+
+        # A broken import must not cause many failing starts, nor one that hangs delay the next.
+        if self._outage.has_begun and missing > 0:
+            missing = 1
+            self._outage.record_failure(now)
+
+        self.is_waiting = not all(self._start(now) for _ in range(missing))
+        if self.is_waiting and outdated:
+            self._free_gpus(outdated)
+
+    def _free_gpus(self, outdated: list[Executor]) -> None:
+        """End one outdated executor for the first new one, unless another is ending already."""
+        if len(outdated) < len(self._executors) or self._leaving:
+            return
+        self._retire_surplus(outdated, len(outdated) - 1)
+        if self.previous:
+            self.previous.given_up += 1
+
+    def _refill(self, previous: PreviousVersion, missing: int, now: float) -> None:
+        """Replace outdated executors that have ended, or timeouts would empty the pool."""
+        if now < previous.outage.retry_at:
+            return
+
+        missing -= previous.given_up + len(self._in_phase(Phase.INTERRUPTED))
+        try:
+            for _ in range(min(missing, self._most_alive - len(self._executors))):
+                if executor := previous.make(next(self._numbers)):
+                    executor.process.is_outdated = True
+                    self._add(executor, previous.version)
+        except (OSError, FlowError) as error:
+            self.record_outdated_failure(str(error), now)
 
     def _place_suspects(self, now: float) -> None:
         """Give each empty executor a group, and no other call."""
@@ -228,15 +289,36 @@ class Pool:
             executor.process.send(Kind.STOP, {})
             self.flush(executor)
 
-    def replace_all(self) -> None:
-        """Retire all executors; `adjust` starts others with the new setup."""
+    def replace_all(self, previous: PreviousVersion | None = None) -> None:
+        """Have `adjust` start executors with the new setup.
+
+        With `previous`, the last version that has loaded, its executors serve until then.
+        """
         self._early_renewals.clear()
         self._renewals = 0
-        self.failures = 0
-        self._not_before = 0.0
-        for executor in self._in_phase(Phase.STARTING, Phase.READY):
-            self.retire(executor)
+        self._end_outage()
+
+        if previous is None:
+            self._end_previous()
+        elif self.previous is None:
+            previous.version = previous.version or self._version
+            self.previous = previous
+
+        for executor in self._active(is_outdated=False):
+            if previous and executor.process.phase is _READY:
+                executor.process.is_outdated = True
+            else:
+                self.retire(executor)
         self._retire_fork_server()
+
+    def _end_previous(self) -> None:
+        self.previous = None
+        for executor in self._active(is_outdated=True):
+            self.retire(executor)
+
+    def _end_outage(self) -> None:
+        self.start_error = ""
+        self._outage.end()
 
     def _retire_fork_server(self) -> None:
         self.forks.retire()
@@ -250,6 +332,7 @@ class Pool:
         """Retire all executors and start no others; kill those that have not loaded the code."""
         self._is_stopped = True
         self._renewals = 0
+        self.previous = None
         is_needed = bool(self.suspects.groups)  # they are among the calls that the worker waits for
         for executor in self.serving_executors():
             if executor.calls or not is_needed:
@@ -300,6 +383,7 @@ class Pool:
         """Record that a starting executor has become a fork server."""
         del self._executors[server.process.number]
         self.forks.add(server, head)
+        self._outage.retry_at = -inf  # the attempt continues with a fork
         self._stop_unused_servers()
 
     def record_forked(self, server: Executor, head: dict[str, Any]) -> None:
@@ -325,17 +409,29 @@ class Pool:
         process.phase = Phase.READY
         process.since = now
         self._renewals = max(0, self._renewals - 1)
-        self.failures = 0
-        self._not_before = 0.0
+        if not process.is_outdated:
+            self._end_outage()
+            self._end_previous()
+        elif self.previous:
+            self.previous.outage.end()
 
-    def record_failure(self, now: float) -> float:
+    def record_failure(self, reason: str, now: float) -> float:
         """Record a failed start; return the seconds until the next attempt."""
         self._retire_fork_server()  # the code may have been repaired by the next attempt
-        self.failures += 1
+        self.start_error = reason
         self._renewals = 0
-        delay = _BACKOFF.delay(self.failures)
-        self._not_before = now + delay
-        return delay
+        if self.previous and is_blocked_by_previous(reason):
+            # No error yet: it is that of the release only if the next attempt fails, too.
+            log.warning("ending the previous version, which may hold what the new one needs")
+            self.start_error = ""
+            self._end_previous()
+        return self._outage.record_failure(now)
+
+    def record_outdated_failure(self, reason: str, now: float) -> None:
+        """Record a failed start of the previous version, which does not delay the present one."""
+        if self.previous:
+            delay = self.previous.outage.record_failure(now)
+            log.warning("the previous version cannot start (retry in %.0f s): %s", delay, reason)
 
     def remove_dead(self, executor: Executor) -> int:
         """Reap an executor that ended; return its exit status."""
@@ -359,11 +455,14 @@ class Pool:
         executor = self.forks.fork(number, now) if self.forks.current else self._make(number)
         if executor is None:
             return False
+        self._add(executor, self._version)
+        return True
+
+    def _add(self, executor: Executor, version: int) -> None:
         process = executor.process
-        process.version = self._version
+        process.version = version
         self._executors[process.number] = executor
         self._selector.register(process.socket, selectors.EVENT_READ, (executor, None))
         for name, stream in (("stdout", process.stdout), ("stderr", process.stderr)):
             self._selector.register(stream, selectors.EVENT_READ, (executor, name))
         self.flush(executor)
-        return True

@@ -59,6 +59,8 @@ class ExecutorProcess:
     """Its GPUs; none if its processor reserves none."""
     version = 0
     """The `network_version` of the processor whose code and settings it has."""
+    is_outdated = False
+    """Whether it has the previous version, and serves only until the present one has loaded."""
     is_full = False
     """Whether frames wait until its socket has room."""
     blocked_at = ""

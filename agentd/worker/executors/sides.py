@@ -137,8 +137,9 @@ class Sides:
 
     @property
     def extra(self) -> int:
-        """The calls that canaries hold; they come on top of the prefetch of the stable side."""
+        """The calls that canaries hold or that wait for a trial, on top of the usual prefetch."""
         held = sum(len(manager.calls()) for manager in self._managers[1:])
+        held += len(self._admission.trials.waiting)
         return held + (min(len(self._canary.line.waiting), MAX_WAITING) if self._canary else 0)
 
     def batch_prefetch(self, socket: str, prefetch: int) -> tuple[int | None, int]:

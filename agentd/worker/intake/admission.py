@@ -36,6 +36,7 @@ from agentd.worker.intake.priorities import Backlogs
 from agentd.worker.intake.rate import TokenBucket
 from agentd.worker.intake.returned_line import ReturnedLine
 from agentd.worker.intake.slow_rates import SlowRate, SlowRates, is_slow
+from agentd.worker.intake.trials import Trials
 from flowctl.base.clock import Clock
 from flowctl.base.text.formatting import plural
 from flowctl.errors import Malformed
@@ -84,8 +85,11 @@ class Action(Enum):
     """Only for `START_RULES`: the call stays first, and those behind it wait, too."""
     STAND_ASIDE = auto()
     """Only for `START_RULES`: the call waits for its socket's rate; other sockets' calls pass."""
+    AWAIT_TRIAL = auto()
+    """Only for `START_RULES`: the call waits until no other is on trial; further calls pass."""
 
 
+_AWAIT_TRIAL = Action.AWAIT_TRIAL
 _STAYS_FIRST = (Action.WAIT, Action.COUNT_START, Action.CHECK_TAGS, Action.FETCH)
 Decision = CallEnd | Failure | Arrival | HeldCall | Action
 """What a rule decides.
@@ -346,6 +350,8 @@ def count_start(call: ActiveCall, admission: Admission) -> Decision | None:
         return None
     if call.refusal:
         return admission.fail(call.refusal)
+    if call.trial and not admission.trials.admits(call):
+        return Action.AWAIT_TRIAL
     is_next = call.state is CallState.SUSPECT and admission.executors_of(call).has_room()
     return Action.COUNT_START if is_next else Action.WAIT
 
@@ -393,6 +399,8 @@ class Decisions(Struct):
     holds: list[tuple[ActiveCall, HeldCall]] = []
     lookups: list[ActiveCall] = []
     starts: list[ActiveCall] = []
+    cleared: list[ActiveCall] = []
+    """Running calls that have passed their trial."""
     tag_checks: list[tuple[ActiveCall, TagCheck]] = []
     stale: list[ActiveCall] = []
     fetches: list[ActiveCall] = []
@@ -449,7 +457,7 @@ class Decisions(Struct):
                 self.tag_checks.append((call, call.tag_check))
             case Action.GIVE_BACK:
                 self.stale.append(call)
-            case Action.WAIT | Action.STAND_ASIDE | Action.FETCH:
+            case Action.WAIT | Action.STAND_ASIDE | Action.FETCH | Action.AWAIT_TRIAL:
                 assert call.state is not _RECEIVED, "only a start rule can let a call wait"
 
 
@@ -470,6 +478,7 @@ class Admission:
         """The calls that wait for the rate of their socket, by its name."""
         self.reading = FieldLine(self.arguments)
         self._returned_line = ReturnedLine()
+        self.trials = Trials()
 
         self.paused: frozenset[str] = frozenset()
         """The names of the paused sockets."""
@@ -544,7 +553,8 @@ class Admission:
     def has_work(self) -> bool:
         """Whether `admit` may start or end a call without a new one."""
         is_arriving = self.reading.entries or self._returned_line.entries
-        return bool(self.waiting or self.rate_limited or self.canary or is_arriving)
+        is_aside = self.rate_limited or self.canary or self.trials.current
+        return bool(self.waiting or is_aside or is_arriving)
 
     def set_canary(self, line: CanaryLine | None) -> None:
         """Begin or end a rollout; the calls that waited for the former canary go first."""
@@ -575,7 +585,8 @@ class Admission:
             else:
                 self._line_up(call)
 
-        if self.rate_limited or self.backlogs.is_used or self.canary or self.slow_rates.all:
+        is_aside = self.rate_limited or self.canary or self.trials.current
+        if is_aside or self.backlogs.is_used or self.slow_rates.all:
             self._sort_waiting(calls, decisions)
         self._start_waiting(self.waiting, self.executors, decisions)
 
@@ -600,6 +611,9 @@ class Admission:
 
     def _sort_waiting(self, calls: Collection[ActiveCall], decisions: Decisions) -> None:
         """Order the waiting calls after these have arrived, and start those of the canary."""
+        if self.trials.current:
+            decisions.cleared = self.trials.end_current(self.now)
+            self.put_back(self.trials.take_next())
         for socket in [
             name for name in self.rate_limited if not self._socket_delay(name, self.now)
         ]:
@@ -687,7 +701,9 @@ class Admission:
                 return
 
             waiting.popleft()
-            if has_rates:
+            if decision is _AWAIT_TRIAL:
+                self.trials.waiting.append(call)
+            elif has_rates:
                 self._apply_rates(call, decision)
 
     def _include_next(
@@ -698,7 +714,7 @@ class Admission:
             decisions.fetches += islice(waiting, _FETCHED_AHEAD)
         elif decision is Action.COUNT_START:
             for call in self._starting_with_first(waiting):
-                if call.suspect and call.state is _WAITING and not call.starts_once:
+                if call.suspect and call.state is _WAITING and not (call.starts_once or call.trial):
                     call.suspect = False
                     decisions.starts.append(call)
 
@@ -796,7 +812,7 @@ class Admission:
         calls = [*chain.from_iterable(self.rate_limited.values()), *aside, *self.waiting]
         self.rate_limited.clear()
         self.waiting.clear()
-        return calls
+        return self.trials.withdraw() + calls
 
     def withdraw_arriving(self, sockets: Collection[str] | None = None) -> list[ActiveCall]:
         """Remove and return the calls that no rule has seen yet: all, or those of some sockets."""

@@ -12,10 +12,11 @@ def has_lost_socket(before: Assignment | None, after: Assignment) -> bool:
     return before is not None and not _forms(before) <= _forms(after)
 
 
-def needs_new_parameters(before: Assignment, after: Assignment) -> bool:
-    """Return whether the calls of a further function are held, or a further argument is joined."""
-    has_new_partitions = not _partitioned_tasks(after) <= _partitioned_tasks(before)
-    return has_new_partitions or not _joined_arguments(after) <= _joined_arguments(before)
+def tasks_with_new_parameters(before: Assignment, after: Assignment) -> set[str]:
+    """Return the functions whose calls are newly held, or of which a further argument is joined."""
+    targets = {target for target, _ in _joined_arguments(after) - _joined_arguments(before)}
+    joined = {socket.spec.task for socket in after.stable_sockets if socket.name in targets}
+    return joined | (_partitioned_tasks(after) - _partitioned_tasks(before))
 
 
 def new_tasks(before: Assignment, after: Assignment) -> set[str]:

@@ -26,6 +26,12 @@ BATCH = "batch"
 """The kind of the event that contains the calls of one commit."""
 STARTED, ORPHANED = "started", "orphaned"
 """Actions of events that count the starts of a call, each of which may have crashed its worker."""
+CLEARED = "cleared"
+"""The event of a call whose counted starts have not crashed its worker."""
+ON_TRIAL = "on trial "
+"""Begins the note of `STARTED` if the call was the only suspect in its worker."""
+POISON = "poison"
+"""The type of the failure of a call that crashes its workers."""
 INTERRUPTED = "interrupted"
 """The event of a call that was on record as running when it lost its worker or its host."""
 AFTER_LOST_START = "after an unfinished attempt"
@@ -60,6 +66,13 @@ class Repair(NamedTuple):
     failed_at: datetime
     sent_at: datetime
     error: str = ""
+
+
+class LostStart(NamedTuple):
+    """A counted start of a call that no outcome has followed."""
+
+    at: datetime
+    is_trial: bool = False
 
 
 class Mark(NamedTuple):

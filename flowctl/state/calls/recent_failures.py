@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 from peewee import SQL, fn
 
 from flowctl.model.addresses import SocketName
+from flowctl.model.calls.call_events import POISON
 from flowctl.model.calls.messages import POLL
 from flowctl.model.calls.pointers import DEADLINE_MARK
 from flowctl.model.cuts import ALL
@@ -21,6 +22,7 @@ _IS_RETRYING = f"status = 'retrying' AND {IS_UNFINISHED}"
 _HAS_DEADLINE = f"canvas <> rtrim(canvas, '{DEADLINE_MARK}')"
 _IS_POLL = f"(substr(error, 1, {len(POLL) + 1}) = '{POLL}:' AND {_HAS_DEADLINE})"
 _IS_INTERRUPTED = "substr(error, 1, 12) = 'interrupted:'"
+_IS_POISON = f"substr(error, 1, {len(POISON) + 1}) = '{POISON}:'"
 
 
 class TaskCalls(NamedTuple):
@@ -46,6 +48,22 @@ class RecentFailures(Repository):
         if not select(self.database, [CallRow.id], *is_recent, limit=1):
             return []
         where = [*is_recent, ~NEEDS_NO_ATTENTION]
+        return self._by_socket(network, where, CallRow.finished_at, MOST_READ)
+
+    @reading
+    def poisoned(self, network: str, since: datetime) -> list[TaskCalls]:
+        """Return the calls that have failed since a time because they ended their workers."""
+        is_recent = SQL("status = 'failed'"), CallRow.finished_at >= since
+        order = (CallRow.finished_at.desc(),)
+        oldest = select(
+            self.database, [CallRow.finished_at], *is_recent, order=order, limit=1, offset=MOST_READ
+        )
+
+        # No index has the error, so a storm of other failures must not be read whole.
+        where = [SQL(f"status = 'failed' AND {_IS_POISON}")]
+        where.append(CallRow.finished_at >= (oldest[0][0] if oldest else since))
+        if not select(self.database, [CallRow.id], *where, limit=1):
+            return []
         return self._by_socket(network, where, CallRow.finished_at, MOST_READ)
 
     @reading

@@ -6,7 +6,7 @@ all kinds omit two kinds of events: a `batch`, which reports the calls of one co
 `CHANGE`, which contains a whole alert.
 """
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Collection, Sequence
 from datetime import datetime
 from typing import Any
@@ -16,11 +16,14 @@ from peewee import SQL
 from flowctl.model.calls.call_events import (
     AFTER_LOST_START,
     AS_NEW_CALL,
+    CLEARED,
     DATA,
     INTERRUPTED,
+    ON_TRIAL,
     ORPHANED,
     OUTCOMES,
     STARTED,
+    LostStart,
     Mark,
     Repair,
 )
@@ -132,24 +135,26 @@ class Events(Repository):
         return [(call_id, note) for _, call_id, note in sorted(rows)]
 
     @reading
-    def lost_starts(self, call_ids: Sequence[str]) -> Counter[str]:
-        """Count the starts of each call since its last outcome."""
-        counts: Counter[str] = Counter()
+    def lost_starts(self, call_ids: Sequence[str]) -> dict[str, list[LostStart]]:
+        """Return the starts of each call since its last outcome, oldest first."""
+        starts = defaultdict[str, list[LostStart]](list)
         last_actions: dict[str, str] = {}
-        fields = [EventRow.id, EventRow.object, EventRow.action]
+        fields = [EventRow.id, EventRow.object, EventRow.action, EventRow.at, EventRow.note]
         for chunk in chunks(call_ids):
             where = [
                 EventRow.object.in_(chunk),
-                EventRow.action.in_([STARTED, ORPHANED, *OUTCOMES]),
+                EventRow.action.in_([STARTED, ORPHANED, CLEARED, *OUTCOMES]),
             ]
             # Sorted here: the database would read all events in the order of their IDs.
-            for _, call_id, action in sorted(
+            for _, call_id, action, at, note in sorted(
                 select(self.database, fields, *where, EventRow.kind == "call")
             ):
-                is_new_start = (last_actions.get(call_id), action) != (STARTED, ORPHANED)
-                counts[call_id] = 0 if action in OUTCOMES else counts[call_id] + is_new_start
+                if action not in (STARTED, ORPHANED):
+                    starts[call_id].clear()
+                elif (last_actions.get(call_id), action) != (STARTED, ORPHANED):
+                    starts[call_id].append(LostStart(at, note.startswith(ON_TRIAL)))
                 last_actions[call_id] = action
-        return counts
+        return {call_id: lost for call_id, lost in starts.items() if lost}
 
     @reading
     def repairs(self, call_ids: Sequence[str]) -> dict[str, Repair]:

@@ -180,19 +180,20 @@ def test_a_failed_build_leaves_the_old_worker_alone() -> None:
     assert play.builds(PARSE) == [f"drain {PARSE}", f"report {PARSE} updating"]
 
 
-def test_failed_build_is_retried_with_backoff() -> None:
+def test_failed_build_is_retried_in_proportion_to_the_outage() -> None:
     play = Playbook()
     play.lists(make_assignment())
     assert play.breaks(PARSE) == [f"report {PARSE} error"]
     pauses = []
-    for _ in range(12):
+    for _ in range(40):
         began = play.now
         while f"build {PARSE} v1.0" not in play.ticks(0.5):
             pass
         pauses.append(play.now - began)
         assert play.breaks(PARSE) == []
-    assert pauses[:4] == [0.5, 1.0, 2.0, 4.0]
-    assert pauses[-1] == 300.0
+    assert pauses[:4] == [0.5] * 4
+    assert all(pause <= sum(pauses[:number]) / 5 + 0.5 for number, pause in enumerate(pauses))
+    assert pauses[-1] == 30.0
 
 
 def test_a_new_generation_is_tried_at_once_after_failures() -> None:
@@ -253,13 +254,12 @@ def test_five_exits_in_five_minutes_are_a_crash_loop() -> None:
     assert play.statuses[PARSE] is DeploymentStatus.ERROR
     reason = "crash loop: 5 exits in 5 minutes; worker exited with code 1\nboom"
     assert play.reasons[PARSE] == reason
-    assert play.waits(299) == []
     assert play.waits(1) == [f"start {WORKER} v1.0"]
     play.spawns(PARSE)
     assert play.writes(PARSE, WorkerStatus.RUNNING) == [f"report {PARSE} running"]
     play.lives(60)
     assert play.exits(PARSE, 1, "boom") == [f"report {PARSE} error"]
-    assert play.waits(299) == []
+    assert play.waits(1) == [f"start {WORKER} v1.0"]
 
 
 def test_a_change_ends_a_crash_loop() -> None:
@@ -283,7 +283,7 @@ def test_ten_healthy_minutes_reset_the_crash_count() -> None:
     play.spawns(PARSE)
     play.writes(PARSE, WorkerStatus.RUNNING)
     play.lives(601)
-    play.exits(PARSE)
+    assert play.exits(PARSE) == [f"report {PARSE} starting"]
     assert play.waits(1) == [f"start {WORKER} v1.0"]
 
 

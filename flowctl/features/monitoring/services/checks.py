@@ -82,6 +82,7 @@ _SKEW = 5.0
 """Maximum seconds that a heartbeat may be in the future."""
 _RECENT_REFUSAL = timedelta(minutes=10)
 _RECENT_SKIP = timedelta(hours=1)
+_RECENT_POISON = timedelta(hours=1)
 _LONG_OVERLAP = timedelta(hours=1)
 _MOST_SKIPS = 1000
 
@@ -474,7 +475,10 @@ def _failures(observation: Observation) -> Iterator[Finding]:
     of_runs = []
     with suppress(Denied):
         of_runs = [finding for finding, _ in failed_runs(control, observation.network)]
-    named = {finding.name for finding in of_runs}
+    poisoned = _poisoned_calls(control, observation.network)
+    yield from poisoned
+
+    named = {finding.name for finding in (*of_runs, *poisoned)}
     for task, failures in task_failures.read(control, observation.network).items():
         for finding, count in _failed_calls(control, {task: failures}):
             if count > 1 or finding.name not in named:
@@ -482,6 +486,12 @@ def _failures(observation: Observation) -> Iterator[Finding]:
         if failures.has_failing_attempts:
             yield findings.failing_attempts(*task, failures)
     yield from of_runs
+
+
+def _poisoned_calls(control: Control, network: str) -> list[Finding]:
+    since = control.clock.now() - _RECENT_POISON
+    tasks = control.store.traffic.recent_failures.poisoned(network, since)
+    return [findings.poisoned_calls(t.network, t.socket, t.last, t.calls) for t in tasks]
 
 
 def recent_failures(control: Control, tasks: Failures | None = None) -> list[tuple[Finding, int]]:

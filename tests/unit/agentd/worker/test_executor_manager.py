@@ -255,4 +255,4 @@ def test_start_of_a_replaced_executor_is_not_reported_for_the_new_code(
     pool.size = 0
     stand.ready.clear()
     stand.turn_until(lambda: not pool.has_executors())
-    assert (stand.ready, stand.broken, pool.failures) == ([], [], 0)
+    assert (stand.ready, stand.broken, pool.start_error) == ([], [], "")

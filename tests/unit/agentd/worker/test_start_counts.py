@@ -82,7 +82,7 @@ def test_suspect_call_starts_after_its_start_is_recorded(
     one = came_back(SUSPECT_AFTER + 1)
     keeper.count_starts([one])
     assert runnable.get(timeout=TIMEOUT) == [one]
-    assert store.events.lost_starts(["c1"])["c1"] == 1
+    assert len(store.events.lost_starts(["c1"])["c1"]) == 1
 
 
 @pytest.mark.parametrize("was_claimed", [False, True])
