@@ -8,8 +8,8 @@ x-flowctl: &flowctl
   init: true
   restart: unless-stopped
   environment:
-    FLOWCTL_STATE: postgresql://flowctl:flowctl@postgres/flowctl
-    FLOWCTL_BROKER: amqp://flowctl:flowctl@rabbitmq/
+    FLOWCTL_STATE: postgresql://flowctl:flowctl@postgres/flowctl?sslmode=disable
+    FLOWCTL_BROKER: amqp://flowctl:flowctl@rabbitmq/?verify=verify_none
     FLOWCTL_SECRET_KEYS: /var/lib/flowctl/keys/secret.keys
   volumes: ["keys:/var/lib/flowctl/keys", "running:/running"]
   # The lock shows the servers that this daemon runs.

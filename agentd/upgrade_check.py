@@ -21,6 +21,7 @@ from agentd.host import cache_use, processes
 from agentd.local.contained import ContainedCode
 from agentd.machine.inputs import BuiltEnvironment
 from agentd.supervisor.cache_keeper import claims_file
+from flowctl.base.config.server_tls import check_broker
 from flowctl.base.config.settings import load
 from flowctl.base.daemons.hardening import hide, keep_capabilities
 from flowctl.errors import FlowError, Refused
@@ -178,6 +179,7 @@ def main(earlier: str) -> int:
     try:
         settings = load()
         settings.paths.make()
+        check_broker(settings.broker)  # the check itself connects only to the database
         with open_control(settings, name="agentd check") as control:
             errors = list(check(control, library.name.removeprefix("python")))
     except FlowError as error:

@@ -12,8 +12,8 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
-from agentd.execution.secret_variables import secret_parts
 from flowctl.base.text import dotenv_files
+from flowctl.base.text.secret_variables import secret_parts
 from flowctl.model.networks.source import Source
 
 _DEPTH = 3

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from agentd.execution.secret_variables import secret_parts
 from flowctl.base import decoding
+from flowctl.base.text.secret_variables import secret_parts
 from flowctl.errors import Refused
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.placement import Assignment
@@ -43,6 +43,7 @@ def executor_variables(assignment: Assignment, key_file: str) -> ExecutorVariabl
     for variable, value in assignment.processor.spec.env.items():
         if not isinstance(value, SecretReference):
             values[variable] = value
+            secrets += secret_parts({variable: value})  # as earlier releases have stored them
             continue
         values[variable] = secret_value(assignment, value.secret, key_file)
         secrets += [values[variable], *secret_parts({variable: values[variable]})]
@@ -71,6 +72,7 @@ def selected_variables(
             continue
         if isinstance(value, str):
             values[name] = value
+            secrets += secret_parts({name: value})
         else:
             values[name] = secret_value(assignment, value.secret, key_file)
             secrets.append(values[name])

@@ -22,6 +22,7 @@ from flowctl.base.system import file_locks, process_groups
 from flowctl.base.system.files import sync_folder
 from flowctl.base.system.polling import poll
 from flowctl.base.system.programs import system_variables
+from flowctl.base.text.secret_forms import forms_of
 from flowctl.errors import BuildFailed
 
 WAIT_SECONDS = 1800.0
@@ -71,7 +72,8 @@ class BuildLog:
 
     def __init__(self, path: Path, secrets: Sequence[str] = ()) -> None:
         self.path = path
-        self._secrets = [secret for secret in secrets if secret]
+        self._secrets: list[str] = []
+        self.hide(secrets)
 
     @property
     def secrets(self) -> Sequence[str]:
@@ -88,6 +90,7 @@ class BuildLog:
     def hide(self, secrets: Sequence[str]) -> None:
         """Redact further secrets."""
         self._secrets += [secret for secret in secrets if secret]
+        self._forms = {form for secret in self._secrets for form in (secret, *forms_of(secret))}
 
     def write(self, line: str) -> None:
         """Add a line."""
@@ -102,7 +105,7 @@ class BuildLog:
 
     def redact(self, text: str) -> str:
         """Return text with the secrets removed."""
-        for secret in sorted(self._secrets, key=len, reverse=True):  # one may contain another
+        for secret in sorted(self._forms, key=len, reverse=True):  # one may contain another
             text = text.replace(secret, "***")
         return _URL_PASSWORD.sub(r"\1***@", text)
 

@@ -1,23 +1,17 @@
 """Replaces secrets, passwords in URLs and approval links in printed text and error messages.
 
-Masked are the values as they are, as Python and JSON write them between quotes, and the single
-lines of values with several lines. Other forms, such as base64 or a part of a value, are not
-recognised.
+`flowctl/base/text/secret_forms.py` has the forms in which a value is recognized.
 """
 
-import json
 import re
 from collections.abc import Iterable
 from functools import cached_property
 
 from agentd.runtime.failures import GAP
 from flowctl.base.text.approval_links import hide_links, start_of_cut_link
-from flowctl.base.text.terminal_text import final_text
-from flowctl.model.networks.secret import MIN_LENGTH
+from flowctl.base.text.secret_forms import MASK as MASK
+from flowctl.base.text.secret_forms import forms_of
 
-MASK = "***"
-MIN_LINE = 8
-"""Shorter lines of a value are not masked: they would match other text everywhere."""
 _URL_PASSWORD = re.compile(r"""(://[^\s/:@"'<>]*:)(?!\d+[,;?#|)\]])[^\s/"'<>]+@""")
 """A port, with an address of mail later in the same word, is no password."""
 
@@ -27,9 +21,7 @@ class Mask:
 
     def __init__(self, values: Iterable[str] = ()) -> None:
         self._values = tuple(values)
-        texts = {
-            text for value in self._values for text in _forms(value) if len(text) >= MIN_LENGTH
-        }
+        texts = {text for value in self._values for text in forms_of(value)}
         self._texts = tuple(sorted(texts, key=len, reverse=True))
 
     @cached_property
@@ -168,17 +160,3 @@ def _hide_url_passwords(text: str) -> str:
     'amqp://shop:***@mq:5672/a, http://web:80,ann@example.org'
     """
     return _URL_PASSWORD.sub(rf"\1{MASK}@", text) if "://" in text else text
-
-
-def _forms(value: str) -> Iterable[str]:
-    """Return the texts by which a value can be recognised."""
-    if len(value) < MIN_LENGTH:
-        return
-    yield value
-    yield final_text(value)
-    yield repr(value)[1:-1]
-    yield json.dumps(value)[1:-1]
-    yield json.dumps(value, ensure_ascii=False)[1:-1]
-    lines = value.splitlines()
-    if len(lines) > 1:
-        yield from (line.strip() for line in lines if len(line.strip()) >= MIN_LINE)

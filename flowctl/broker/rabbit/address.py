@@ -10,6 +10,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import pika
 
+from flowctl.base.config.server_tls import UNVERIFIED, check_broker
 from flowctl.base.config.settings import redact
 from flowctl.base.config.tls import allow_private_authority
 from flowctl.errors import Misconfigured
@@ -31,7 +32,6 @@ _BY_NETWORK = ("exchange", "network")
 """The option of accounts that have no permission for the default exchange: `?exchange=network`."""
 _BY_SOCKET = ("exchange", "socket")
 """That of callers, which have none for the exchanges of networks either."""
-_UNVERIFIED = {"verify_none", "none", "cert_none"}
 _UNUSABLE = (ValueError, TypeError, SyntaxError, OSError)
 
 
@@ -75,15 +75,16 @@ def _tls_options(url: str) -> dict[str, str]:
 
 def _is_verified(tls: Mapping[str, str]) -> bool:
     """Return whether the server's certificate is verified: always, unless the URL forbids it."""
-    return tls.get("verify", "").lower() not in _UNVERIFIED
+    return tls.get("verify", "").lower() not in UNVERIFIED
 
 
 def parameters_of(url: str, name: str) -> pika.URLParameters:
     """Return the parameters of one connection attempt to `url`, under a name shown by the broker.
 
     Raises:
-        Misconfigured: the URL is invalid.
+        Misconfigured: the URL is invalid, or lacks TLS for another host.
     """
+    check_broker(url)
     place, _, query = url.partition("?")
     options = parse_qsl(query, keep_blank_values=True)
     tls = {_TLS[option]: value for option, value in options if option in _TLS}

@@ -200,6 +200,7 @@ def plan(
             compared = _compare(
                 session, control, parsed_recipes, plans, since, socket, sample, timeout
             )
+        saved = saved_plans.save(control, plans) if out else b""
 
     show_plans(session, plans, compared)
     warn(session, plans)  # last, because a long plan would push them off the screen
@@ -207,7 +208,7 @@ def plan(
         _refuse_warnings(plans)
 
     if out:
-        save(out, saved_plans.save(plans))
+        save(out, saved)
         option = (f" --canary {canary}" if canary else "") + (" --force" if force else "")
         print_message(session.flags, f"plan saved; to apply it: flowctl apply --plan {out}{option}")
 

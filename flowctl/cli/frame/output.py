@@ -112,13 +112,14 @@ def warn_ignored(flags: Flags, options: Mapping[str, object], where: str) -> Non
 
 @ssh_calls.on_client
 def save(path: str, data: bytes) -> None:
-    """Write data to a file.
+    """Write data to a file; only its owner can read a new one.
 
     Raises:
         InvalidInput: it cannot be written.
     """
     ssh_calls.require_named((path, "out"))
     try:
+        Path(path).touch(mode=0o600)
         Path(path).write_bytes(data)
     except OSError as error:
         raise InvalidInput(f"cannot write {path}: {error.strerror}") from error

@@ -12,6 +12,7 @@ from flowctl.model.networks.commit import Checkout
 from flowctl.model.networks.flow import NetworkSpec, Task
 from flowctl.model.networks.locks import Lock
 from flowctl.model.states import Desired
+lazy from flowctl.base.text.secret_variables import hidden_command
 
 
 class Author(Struct, frozen=True, kw_only=True):
@@ -120,6 +121,11 @@ class Entry(Struct, frozen=True, kw_only=True):
     """The reason that the user gave."""
     checkout: Checkout | None = None
     """The git commit of a version, if it is known."""
+
+    def __post_init__(self) -> None:
+        # Also when an entry is read: earlier releases have recorded the secrets of `--env`.
+        if "=" in self.command:
+            structs.force_setattr(self, "command", hidden_command(self.command))
 
     @property
     def can_be_undone(self) -> bool:

@@ -5,12 +5,11 @@ from typing import Annotated
 
 from msgspec import Struct
 
+from flowctl.base.text.secret_forms import MIN_LENGTH as MIN_LENGTH
 from flowctl.model.declarations import RecipeKey
 
 MAX_SIZE = 64 * 1024
 """Maximum bytes of a value; Linux limits a variable to 128 KiB."""
-MIN_LENGTH = 4
-"""Shorter values cannot be masked in logs: they would match other text everywhere."""
 SHELL_SECRET = "shell-variables"
 """The default secret for variables of the shell."""
 

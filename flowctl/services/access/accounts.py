@@ -406,6 +406,11 @@ def _check(control: Control, account: Account) -> None:
             f"an account with the role {account.role} cannot be limited to networks",
             remedy="omit --network",
         )
+    if Right.DEVELOP in account.rights and Right.OPERATE not in account.rights:
+        raise InvalidInput(
+            'the right "develop" needs "operate": whoever changes an app can also stop it',
+            remedy="add --grant operate, or --revoke develop",
+        )
     if account.role in LIMITED and (account.granted or account.hides_payloads):
         raise InvalidInput(
             f"the role {account.role} cannot be combined with --grant or --payloads hidden",

@@ -4,16 +4,15 @@ Known values are replaced wherever they occur. Other passwords, tokens and keys 
 what surrounds them, such as `password=` or a URL.
 """
 
-import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
-from urllib.parse import parse_qsl, quote, unquote, urlsplit
+from urllib.parse import parse_qsl, urlsplit
 
 from flowctl.base.config.adaptor_urls import secrets_in
 from flowctl.base.config.settings import Settings
+from flowctl.base.text.secret_forms import forms_of
 from flowctl.errors import FlowError
-from flowctl.model.networks.secret import MIN_LENGTH
 from flowctl.services.control import Control
 lazy from flowctl.services.access import contexts, secret_keys
 
@@ -128,7 +127,7 @@ class Redactor:
             for word in _WORD.findall(payload)
             if _IS_DATUM.search(word)
         }
-        known = {form for secret in secrets for form in _forms(secret) if len(secret) >= MIN_LENGTH}
+        known = {form for secret in secrets for form in forms_of(secret)}
         self._secrets = sorted(known, key=len, reverse=True)
         self._known = re.compile("|".join(map(re.escape, self._secrets)))
 
@@ -175,12 +174,6 @@ class Redactor:
         if key in _IDENTIFIERS:
             return value
         return STARS if value and _SECRET_NAME.search(key) else self.text(value)
-
-
-def _forms(secret: str) -> Iterator[str]:
-    """Yield a secret as it may be written in texts, URLs and JSON."""
-    yield from (secret, unquote(secret), quote(secret, safe=""))
-    yield from (json.dumps(secret, ensure_ascii=is_ascii)[1:-1] for is_ascii in (True, False))
 
 
 def of_url(url: str) -> Iterator[str]:

@@ -10,6 +10,7 @@ from flowctl.errors import Conflict
 from flowctl.model.addresses import address_of, has_network, socket_name, split_address
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
+from flowctl.model.networks.hidden_variables import with_references
 from flowctl.model.networks.naming import links_networks, plug_name
 from flowctl.recipe.changes.copies import inner_plugs
 from flowctl.recipe.load.new_names import with_name, with_own_steps
@@ -52,6 +53,8 @@ def copy_processor(control: Control, address: str, target: str) -> Copied:
     control.may_write(Right.DEVELOP, network)
     source = control.store.flows.spec(original.network)
     copy = with_name(original.spec, new_address.name)
+    if network != original.network:  # secrets stay in their network
+        copy = with_references(copy)
     renamed: dict[str, str] = {}
 
     def change(spec: NetworkSpec) -> NetworkSpec:
@@ -92,7 +95,7 @@ def copy_network(control: Control, name: str, target: str) -> Copied:
         noun = object_names.words(control, target).network
         raise Conflict(f'{noun} "{target}" exists', remedy="choose another name")
 
-    copies = tuple(with_own_steps(spec, name) for spec in source.processors)
+    copies = tuple(with_own_steps(with_references(spec), name) for spec in source.processors)
     inner = tuple(plug for plug in source.plugs if not links_networks(plug))
     links = tuple(plug_name(plug) for plug in source.plugs if links_networks(plug))
     desired = structs.replace(source, name=target, processors=copies, plugs=inner, agents=())

@@ -13,10 +13,11 @@ from msgspec import structs
 from flowctl.errors import Conflict, InvalidInput, Problem, RecipeError, Refused
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.load.dump import dump
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import save_rejected
 from flowctl.services.networks.plans import Plan
-lazy from flowctl.recipe.load.dump import dump
+lazy from flowctl.model.networks.hidden_variables import shown_network
 lazy from flowctl.services.cluster import fleet, processors
 lazy from flowctl.services.networks import (
     applying,
@@ -89,7 +90,7 @@ def draft(control: Control, kind: str, address: str) -> TextDraft:
         # It refers to others, so only the whole network is a valid recipe.
         processor = ""
         live = _live(control, network)
-    return TextDraft(network, processor, live, dump(live))
+    return TextDraft(network, processor, live, dump(shown_network(live)))
 
 
 def network_and_processor_of(control: Control, kind: str, address: str) -> tuple[str, str]:

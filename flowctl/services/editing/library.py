@@ -13,7 +13,6 @@ from typing import Any
 from msgspec.structs import fields, replace
 
 from flowctl import recipe as recipe_package
-from flowctl.base.text.formatting import first_of
 from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
 from flowctl.model.addresses import (
     SocketName,
@@ -24,6 +23,7 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, Processor, ProcessorSpec, SourceKind
+from flowctl.model.networks.hidden_variables import with_references
 from flowctl.model.networks.library import LibraryEntry, Origin, Outdated, origin
 from flowctl.model.networks.limits import Scale
 from flowctl.model.networks.naming import nearest, plug_name
@@ -170,22 +170,6 @@ def save(
     return added
 
 
-def describe_exposed(entry: LibraryEntry) -> str:
-    """Return a warning if an entry contains values of variables; else an empty text."""
-    variables = {
-        name
-        for processor in entry.recipe.processors
-        for name, value in processor.env.items()
-        if isinstance(value, str) and value
-    }
-    if not variables:
-        return ""
-    return (
-        f"everyone on the cluster can read the values of {first_of(sorted(variables))};"
-        f" if one is confidential, make it a secret, and run: flowctl library delete {entry.name}"
-    )
-
-
 def add_command(name: str, network: str, chosen: Sequence[str]) -> str:
     """Return the command that saves processors of a network.
 
@@ -206,6 +190,7 @@ def _last_used(control: Control, name: str) -> int:
 def _portable(spec: ProcessorSpec) -> ProcessorSpec:
     """Return a processor without what binds it to the hosts and the load of one cluster."""
     concurrency = _within(1, spec.scale) if spec.scale else spec.concurrency
+    spec = with_references(spec)  # everyone on the cluster reads the library
     return replace(spec, concurrency=concurrency, host="", labels={}, run_as="", library="")
 
 

@@ -56,6 +56,7 @@ lazy from flowctl.recipe.changes import changed_functions
 lazy from flowctl.services import task_lookup
 lazy from flowctl.services.local import local, private_instances, recorded_samples, run_recipe
 lazy from flowctl.services.networks import embedded_recipes
+lazy from flowctl.services.sources import env_secrets
 
 _NO_CODE = Source(kind=SourceKind.CODE, module="unused")
 
@@ -191,7 +192,7 @@ class _Network:
         for new in filter(changed_functions.has_functions, self._plan.recipe.spec.processors):
             sockets = [selected for spec in new.sockets if (selected := self._select(new, spec))]
             if sampled := [socket for socket in sockets if socket.calls]:
-                self._run(new, sampled)
+                self._run(env_secrets.with_values(new, self._plan.env_files), sampled)
             yield from (socket.total() for socket in sockets)
 
     def _edited(self, new: ProcessorSpec) -> set[str]:

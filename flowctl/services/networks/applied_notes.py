@@ -7,7 +7,7 @@ from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.naming import plug_queue
 from flowctl.services.control import Control
 from flowctl.services.networks.plans import Plan
-from flowctl.services.sources.env_files import SHELL
+from flowctl.services.sources.env_files import SHELL, VARIABLES
 lazy from flowctl.services.access import secret_values
 
 
@@ -34,6 +34,6 @@ def of_secrets(control: Control, planned: Plan) -> Iterator[str]:
 def of_edited_files(planned: Plan) -> Iterator[str]:
     """Yield the files in place whose change replaces executors."""
     for change in planned.changes.changes:
-        files = [file for file in change.edited if file != SHELL]
+        files = [file for file in change.edited if file not in (SHELL, VARIABLES)]
         if files and not (isinstance(change.after, ProcessorSpec) and change.after.source.snapshot):
             yield f"changed on disk since {change.name} loaded it: {first_of(files)}"

@@ -14,6 +14,7 @@ from flowctl.errors import Refused, TimedOut
 from flowctl.model.cluster.rollouts import SCHEDULER, PlannedRollout, Rollout
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.limits import DECIDE_WITHIN, Canary
+from flowctl.model.networks.secret import SecretReference
 from flowctl.model.states import ProcessorStatus
 from flowctl.planning.rollout_reports import sentence
 from flowctl.recipe.changes.diff import diff
@@ -132,6 +133,9 @@ def _lost_variables(spec: ProcessorSpec, replaced: Collection[str]) -> Iterator[
     for file in spec.env_file:
         if file.secret in replaced:
             yield f"the values of {file.path or 'the shell'} changed, and are stored only once"
+    for name, value in spec.env.items():
+        if isinstance(value, SecretReference) and value.secret in replaced:
+            yield f"the value of {name} changed, and is stored only once"
 
 
 def notes(control: Control, planned: Plan) -> Iterator[str]:

@@ -21,6 +21,7 @@ from flowctl.model.networks.flow import (
     Argument,
     NetworkSpec,
 )
+from flowctl.model.networks.secret import Secret
 from flowctl.portable.celery.support import WITHOUT_DJANGO_TASKS
 from flowctl.recipe.syntax.document import Position, child
 from flowctl.services.daemons.host_limits import usable_cores
@@ -89,6 +90,10 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     """The git commit of its files; see `checkouts.with_checkout`."""
     environment: str | None = None
     """Empty for production; None until `recipes.as_copy` has decided it."""
+    secrets: tuple[Secret, ...] = ()
+    """In a saved plan: the new values of its secret variables."""
+    keeps_variables: bool = False
+    """Whether secrets may stay in `env`, as in a private instance, which nobody else reads."""
 
 
 def read(

@@ -31,6 +31,7 @@ from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.sources.planned_code import Origin, PlannedCode
 from flowctl.services.sources.project_code import ProjectCode
+lazy from flowctl.model.networks.hidden_variables import shown_network
 lazy from flowctl.recipe.load.dump import dump
 lazy from flowctl.recipe.load.pages import without_missing
 lazy from flowctl.services import change_log
@@ -48,7 +49,7 @@ lazy from flowctl.services.networks import (
     rollout_ends,
     waiting_work,
 )
-lazy from flowctl.services.sources import env_files
+lazy from flowctl.services.sources import env_files, env_secrets
 lazy from flowctl.services.sources.applications import Discovery
 
 Present = tuple[NetworkSpec | None, int | None]
@@ -96,9 +97,13 @@ def plan(
         spec,
         stored,
         is_file=bool(recipe.source),
+        environment=recipe.environment or "",
         unset=recipe.unset_variables,
         warns=warns,
     )
+    if not recipe.keeps_variables:
+        env_secrets.plan(control, files, stored, origin)
+    env_secrets.add_encrypted(control, files, recipe.secrets)
     spec, state_notes = _with_kept_state(control, recipe, files.spec, stored, origin)
     if stored is None and origin is not Origin.VERSION:
         state_notes = [*state_notes, *reused_names.warnings(control, spec)]
@@ -359,4 +364,4 @@ def _command(planned: Plan) -> str:
 
 def export(control: Control, network: str) -> str:
     """Return the recipe of a network as text."""
-    return dump(control.store.flows.newest_spec(network))
+    return dump(shown_network(control.store.flows.newest_spec(network)))

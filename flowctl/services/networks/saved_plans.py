@@ -20,6 +20,7 @@ from flowctl.services.sources.planned_code import Origin
 lazy from flowctl.base.text import texts
 lazy from flowctl.recipe.load.validate import validate
 lazy from flowctl.services.networks import environment_plans, recipes
+lazy from flowctl.services.sources import env_secrets
 
 
 class SavedPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -30,16 +31,21 @@ class SavedPlan(msgspec.Struct, frozen=True, kw_only=True):
     recipe: Recipe
 
 
-def save(plans: Sequence[Plan]) -> bytes:
+def save(control: Control, plans: Sequence[Plan]) -> bytes:
     """Return plans as the content of a file.
 
-    It names the snapshots of projects, without their files.
+    It names the snapshots of projects, without their files. Its secrets are encrypted.
     """
     saved = [
         SavedPlan(
             version=1,
             revision=planned.revision,
-            recipe=msgspec.structs.replace(planned.recipe, blobs={}, unset_variables=frozenset()),
+            recipe=msgspec.structs.replace(
+                planned.recipe,
+                blobs={},
+                unset_variables=frozenset(),
+                secrets=env_secrets.encrypted(control, planned.env_files),
+            ),
         )
         for planned in plans
     ]
@@ -84,6 +90,7 @@ def reload(control: Control, content: bytes, source: str = "FILE") -> list[Plan]
             app_canaries=old.recipe.app_canaries,
             undefined_variables=old.recipe.undefined_variables,
             missing_variables=old.recipe.missing_variables,
+            secrets=old.recipe.secrets,
         )
         fresh = recipes.plan(control, recipe, origin=Origin.VERSION)
         if fresh.revision != old.revision:

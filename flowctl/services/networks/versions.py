@@ -25,6 +25,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.object_names import scope, split, the_network
+lazy from flowctl.model.networks.hidden_variables import shown_network
 lazy from flowctl.recipe.load.dump import dump
 lazy from flowctl.services.sources import code_changes
 
@@ -251,7 +252,7 @@ def export(control: Control, text: str) -> str:
         NotFound: there is no such version, or it has expired.
     """
     version_address = versioned_address(control, text)
-    return dump(require_existing(spec(control, version_address), version_address))
+    return dump(shown_network(require_existing(spec(control, version_address), version_address)))
 
 
 def compare(control: Control, old: str, new: str = "") -> Plan:

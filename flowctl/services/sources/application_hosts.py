@@ -30,7 +30,6 @@ class Hosts:
     """All agents but that of this machine."""
     is_remote: bool = False
     """Whether the cluster has agents, but none on this machine."""
-    stores_secrets: bool = True
 
     @property
     def is_single(self) -> bool:
@@ -64,8 +63,6 @@ def read(control: Control, network: str) -> Hosts:
         pin=local.name if local and is_pinned else "",
         others=tuple(agent.name for agent in agents if agent is not local),
         is_remote=settings.shared and bool(agents) and local is None,
-        stores_secrets=settings.state.startswith("sqlite:")
-        or bool(control.store.secrets.encryption_keys()),
     )
 
 

@@ -78,7 +78,7 @@ class Discovery:
         self._network_of = network_of
         """Chooses the network; None if the application alone names it."""
         self._is_private = is_private
-        """Whether it runs in a private instance, which may have the whole shell."""
+        """Whether it runs in a private instance."""
 
         self._named_network = ""
         """The network that the settings of an earlier application of this command name."""
@@ -128,7 +128,7 @@ class Discovery:
 
         if is_in_place and hosts and hosts.is_like_shell:
             keys["env"] = shell_variables.of_session(os.environ, report.interpreter) | keys["env"]
-            names_for_tasks = self._whole_shell(spec, shell_names, looked_up, hosts)
+            names_for_tasks = self._variables_in_place(spec, shell_names, looked_up, hosts)
         else:
             names_for_tasks = self._used_shell_variables(
                 spec, self._without_missing(spec, report, shell_names), looked_up
@@ -302,34 +302,22 @@ class Discovery:
         self.missing += missing.values()
         return [name for name in shell if name not in missing]
 
-    def _whole_shell(
+    def _variables_in_place(
         self, spec: ProcessorSpec, shell: list[str], looked_up: set[str], hosts: Hosts
     ) -> list[str]:
-        """Return the variables of the shell for tasks that run like Celery's workers: all."""
-        may_store = hosts.stores_secrets and shell_variables.fit_in_secret(shell, os.environ)
-        if shell and not hosts.stores_secrets:
-            self.warnings.append(
-                "to give the tasks all variables of this shell: flowctl secret new-key, "
-                "and apply again"
-            )
-
-        if not (may_store or self._is_private):
-            return self._used_shell_variables(spec, shell, looked_up)
-
+        """Return the shell's variables that an application uses; report them if they change."""
+        used = shell_variables.used(shell, looked_up)
         files = hosts.applied.env_file if hosts.applied else ()
-        if lost := [name for file in files for name in file.shell if name not in os.environ]:
-            self.warnings.append(f"the tasks lose {first_of(lost, 20)}, which this shell lacks")
+        stored = [name for file in files for name in file.shell]
 
-        inherited = shell_variables.inherited(shell, looked_up)
-        stored = {name for file in files for name in file.shell}
-        new = [name for name in inherited if name not in stored]
-        if new and not self._is_private:
+        if lost := [name for name in stored if name not in used]:
             self.warnings.append(
-                f"tasks get all variables of this shell, stored as the secret {SHELL_SECRET}; "
-                f"new there: {', '.join(new)}; a recipe with `env_file` chooses them"
+                f"the tasks lose {first_of(lost, 20)}, which the application does not look up; "
+                "a recipe with `env_file` chooses the variables"
             )
-
-        return inherited
+        if self._is_private or (hosts.applied and {*used} <= {*stored}):
+            return used
+        return self._used_shell_variables(spec, shell, looked_up)
 
     def _used_shell_variables(
         self, spec: ProcessorSpec, shell: list[str], looked_up: set[str]

@@ -6,6 +6,9 @@ detects a change by a salted hash, the `fingerprint`, which is stored beside the
 
 A CI job gets a secret that it may not read as an empty variable. So the fingerprint also lists the
 variables that had a value from the shell, and an empty variable does not replace such a value.
+
+A copy in the environment `staging` reads `.env.staging` in place of `.env`, and never the file of
+production. It also refuses a shell that has the secrets of production.
 """
 
 import hashlib
@@ -26,14 +29,16 @@ from flowctl.base.text.formatting import first_of
 from flowctl.errors import InvalidInput, Refused, TooLarge
 from flowctl.model.addresses import address_of
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
-from flowctl.model.networks.secret import MAX_SIZE, MIN_LENGTH, EnvFile
+from flowctl.model.networks.secret import MAX_SIZE, MIN_LENGTH, EnvFile, Secret, SecretReference
 from flowctl.services.control import Control
-lazy from flowctl.base.text import texts
+lazy from flowctl.base.text import environments, secret_variables, texts
 lazy from flowctl.recipe.dependencies import unused_settings
 lazy from flowctl.services.access import secret_values
 
 SHELL = "variables of the shell"
 """What plans name instead of a file."""
+VARIABLES = "secret variables"
+"""What plans name for a value in `env` that is stored as a secret."""
 _NAME = re.compile(r"[^\s=\0]+")
 _REFERENCE = re.compile(r"\$\{(\w+)(?:\}|(:?)([-?+]))")
 """A whole reference, or its beginning up to the operator."""
@@ -51,6 +56,10 @@ class EnvFiles:
     spec: NetworkSpec
     changed: dict[str, tuple[str, str]] = field(default_factory=dict, repr=False)
     """The value and the fingerprint of each secret."""
+    variables: dict[str, str] = field(default_factory=dict, repr=False)
+    """The values in `env` that `env_secrets.py` has replaced, by their secrets."""
+    encrypted: dict[str, Secret] = field(default_factory=dict, repr=False)
+    """Those of `changed` that a saved plan has; their values are unknown."""
     warnings: list[str] = field(default_factory=list)
 
     def edited(self) -> dict[str, tuple[str, ...]]:
@@ -58,6 +67,11 @@ class EnvFiles:
         paths = {
             processor.name: tuple(
                 file.path or SHELL for file in processor.env_file if file.secret in self.changed
+            )
+            + (VARIABLES,)
+            * any(
+                isinstance(value, SecretReference) and value.secret in self.changed
+                for value in processor.env.values()
             )
             for processor in self.spec.processors
         }
@@ -71,9 +85,9 @@ class EnvFiles:
         Raises:
             Refused: an empty variable of the shell would replace one of several stored values.
         """
-        value = json.dumps(values, sort_keys=True).ljust(MIN_LENGTH)
+        value = _as_secret(values)
         _check_size(len(value.encode()), file.path or "the shell")
-        fingerprint = _fingerprint(value, stored)
+        fingerprint = fingerprint_of(value, stored)
         if stored.startswith(fingerprint):
             return
 
@@ -102,6 +116,9 @@ class EnvFiles:
     def store(self, control: Control) -> None:
         """Set the secrets, in the transaction that applies the plan."""
         for name, (value, fingerprint) in self.changed.items():
+            if name in self.encrypted:
+                control.store.secrets.save(self.encrypted[name])
+                continue
             secret_values.set_value(control, address_of(self.spec.name, name), value, fingerprint)
 
 
@@ -111,6 +128,7 @@ def plan(
     present: NetworkSpec | None,
     *,
     is_file: bool,
+    environment: str = "",
     unset: Collection[str] = (),
     warns: bool = True,
 ) -> EnvFiles:
@@ -121,7 +139,8 @@ def plan(
 
     Raises:
         InvalidInput: a file is invalid, or is missing and has no stored values.
-        Refused: tasks would lose a variable of the shell that they have now, or its value.
+        Refused: tasks would lose a variable of the shell that they have now, or its value; or a
+            copy would get the secrets of production.
     """
     before = (
         {processor.name: processor.env_file for processor in present.processors} if present else {}
@@ -158,14 +177,16 @@ def plan(
     for name, file in sorted(files.items(), key=lambda pair: len(earlier[pair[0]])):
         given = {key: text for other in earlier[name] for key, text in read.get(other, {}).items()}
         values, from_shell, warnings = _present_values(
-            file, given, spec.name, is_stored=name in stored
+            file, given, spec.name, environment, is_stored=name in stored
         )
         planned.warnings += warnings
         if values is not None:
             read[name] = values
             planned.compare(file, values, _protected(spec, file, from_shell), stored.get(name, ""))
             if name in stored and name in planned.changed:
-                _refuse_incomplete([*warnings, *_empty_parts(file)])
+                _refuse_incomplete([*warnings, *_empty_parts(file, environment)])
+            if environment and from_shell and name in planned.changed:
+                _refuse_production_values(control, spec.name, file, values, from_shell)
 
     if warns:
         planned.warnings += _unused_by_builds(spec, read)
@@ -174,25 +195,69 @@ def plan(
 
 @ssh_calls.on_client
 def _present_values(
-    file: EnvFile, earlier: dict[str, str], network: str, *, is_stored: bool
+    file: EnvFile, earlier: dict[str, str], network: str, environment: str, *, is_stored: bool
 ) -> tuple[dict[str, str] | None, list[str], list[str]]:
     """Return the variables of a file, the names of those from the shell, and the warnings.
 
     The variables are None if the stored values are kept.
     """
     ssh_calls.require_named((file.path, file.shell))
+    named, file = file, for_copy(file, environment)
     if absence := _absence(file, network, is_stored=is_stored):
         return None, [], [absence]
+    if file != named and not os.path.lexists(file.path):
+        warning = f"{network} gets no variables from {named.path}; a copy reads {file.path}"
+        return {}, [], [warning]
+
     warnings: list[str] = []
     text, source = _text_of(file)
     values = parse(text, source, os.environ, earlier, warnings.append)
     return values, [name for name in _taken_from_shell(text, source) if name in values], warnings
 
 
+def for_copy(file: EnvFile, environment: str) -> EnvFile:
+    """Return the file that a copy reads: one whose name has the environment.
+
+    >>> for name in (".env", ".env.staging", "staging.env", ".env.staging-2"):
+    ...     print(for_copy(EnvFile(path=name, secret=""), "staging").path)
+    .env.staging
+    .env.staging
+    staging.env
+    .env.staging-2.staging
+    """
+    path = Path(file.path)
+    if not (environment and file.path) or environment in path.name.split("."):
+        return file
+    return replace(file, path=str(path.with_name(f"{path.name}.{environment}")))
+
+
+def _refuse_production_values(
+    control: Control,
+    copy: str,
+    file: EnvFile,
+    values: Mapping[str, str],
+    from_shell: Collection[str],
+) -> None:
+    """Refuse the secrets of a shell from which production has been applied."""
+    names = [name for name in from_shell if secret_variables.is_secret(name, values[name])]
+    original = environments.original_of(copy)
+    stored = control.store.secrets.fingerprint(original, file.secret) if names else ""
+
+    if stored and stored.startswith(fingerprint_of(_as_secret(values), stored)):
+        raise Refused(
+            f"{copy} would get {first_of(names)} with the values that {original} has in production",
+            remedy="set the values for the copy in this shell",
+        )
+
+
+def _as_secret(values: Mapping[str, str]) -> str:
+    return json.dumps(values, sort_keys=True).ljust(MIN_LENGTH)
+
+
 def _protected(spec: NetworkSpec, file: EnvFile, from_shell: list[str]) -> list[str]:
     """Return the variables that an empty value must not replace.
 
-    A Celery or Django application may get the whole shell, with variables that nobody has chosen.
+    A Celery or Django application gets variables that nobody has chosen.
     """
     users = (processor for processor in spec.processors if file in processor.env_file)
     if file.shell and any(processor.source.application for processor in users):
@@ -201,10 +266,10 @@ def _protected(spec: NetworkSpec, file: EnvFile, from_shell: list[str]) -> list[
 
 
 @ssh_calls.on_client
-def _empty_parts(file: EnvFile) -> list[str]:
+def _empty_parts(file: EnvFile, environment: str) -> list[str]:
     """Return a sentence for each value that contains an empty variable, such as a password."""
     ssh_calls.require_named((file.path, file.shell))
-    text, source = _text_of(file)
+    text, source = _text_of(for_copy(file, environment))
     return [
         f"{name} in {source} contains {part}, which is empty in this shell; "
         f"set it, or write ${{{part}:-}}"
@@ -239,7 +304,7 @@ def _emptied(values: Mapping[str, str], from_shell: Collection[str], stored: str
     return [name for name in empty if _CREDENTIAL.search(name) or not any(values.values())]
 
 
-def _fingerprint(value: str, earlier: str) -> str:
+def fingerprint_of(value: str, earlier: str) -> str:
     """Return `SALT:DIGEST` of a value; with the salt of an earlier one, so that they compare."""
     salt = earlier.partition(":")[0] or os.urandom(16).hex()
     digest = hashlib.scrypt(value.encode(), salt=salt.encode(), n=1 << 14, r=8, p=1)

@@ -39,6 +39,7 @@ lazy from flowctl.services.sources import (
     lock_checks,
     variable_scan,
 )
+lazy from flowctl.services.sources.env_files import for_copy
 lazy from flowctl.services.sources.project_files import read_project
 
 if TYPE_CHECKING:
@@ -292,7 +293,8 @@ class ProjectCode:
         ssh_calls.require_named((folder, exclude))
         settings = self._control.settings
         private = [*astuple(settings.paths), settings.secret_keys]
-        files = (file for processor in self._spec.processors for file in processor.env_file)
+        files = [file for processor in self._spec.processors for file in processor.env_file]
+        files += [for_copy(file, environment_in_name(self._spec.name)) for file in files]
         private += [Path(file.path) for file in files if file.path]
         return read_project(
             folder, exclude, private, warns=self._warns, runs_here=self._runs_here()

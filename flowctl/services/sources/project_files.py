@@ -1,9 +1,11 @@
-"""Read the files of a project directory that are uploaded: those that git would not ignore."""
+"""Read the files of a project directory that are uploaded: those that git would not ignore.
+
+Files with keys or variables are omitted too, unless `exclude` has `!NAME`.
+"""
 
 import os
 import re
 import stat
-import zlib
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -18,7 +20,8 @@ from flowctl.model.networks import snapshots
 from flowctl.model.networks.snapshots import MAX_FILES, MAX_SIZE, FileKind, Upload
 from flowctl.services.sources import local_settings
 from flowctl.services.sources.git_index import GitIndex
-from flowctl.services.sources.ignored_files import Ignored, rules_of, verdict
+from flowctl.services.sources.ignored_files import Ignored, Rule, rules_of, verdict
+from flowctl.services.sources.secret_files import has_private_key, is_secret_file
 lazy from flowctl.base.text import lfs_pointers
 
 _NEVER = frozenset(
@@ -26,20 +29,8 @@ _NEVER = frozenset(
 )
 _ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta")
 _REMEDY = "list what the code does not need in .gitignore, or in `exclude` of the source"
-_SECRET_NAME = re.compile(
-    r"\.env(?:[._-].+|~)?(?<!example)(?<!sample)(?<!template)(?<!dist)"
-    r"|.+\.(?:env|keys?|p12|pfx|jks|keytab)"
-    r"|\.(?:netrc|pgpass|pypirc|git-credentials|htpasswd)|id_(?:rsa|dsa|ecdsa|ed25519)"
-    r"|(?:credentials|secrets?)(?:\.(?:json|ya?ml|toml|ini|txt))?",
-    re.IGNORECASE,
-)
-_BACKUP = b'{"dump":'
 _SAVED_PLAN = re.compile(rb'\[\s*\{\s*"version": 1,\s*"revision": \w+,\s*"recipe": \{\s*"spec":')
 """How a file of `plan --out` begins. It names the snapshot, and so cannot be a part of it."""
-_GZIP = 16 + zlib.MAX_WBITS
-_PRIVATE_KEY = re.compile(rb"PRIVATE KEY(?: BLOCK)?-----(?:\s|\\n)+[\w+/]")
-_SHELL_SETTINGS = (".envrc", ".npmrc")
-_SECRET_VALUE = re.compile(rb"(?i)(?:secret|token|password|_key)\w{0,40}=['\"]?[^\s$'\"`]")
 _PACKAGE_LIST = re.compile(r".+\.(?:txt|in|toml|lock)|pip\.(?:conf|ini)|Pipfile|setup\.(?:py|cfg)")
 _LOGIN = re.compile(rb"https?://(?:[^\s/:@]{0,200}:[^\s/@$*{<][^\s/@]{0,4000}|[\w-]{20,200})@")
 """A password or a token in a URL, but no placeholder."""
@@ -59,7 +50,7 @@ def read_project(
 ) -> Upload:
     """Return the files of a project, without those that match `exclude` and the paths in `private`.
 
-    Without `warns`, the files are not searched for secrets and other reasons for a warning.
+    Without `warns`, the files are not searched for reasons for a warning.
     `runs_here` means that all tasks run on this machine, and may read its `local_settings`.
 
     Raises:
@@ -67,7 +58,7 @@ def read_project(
         InvalidInput: the folder or one of its files cannot be read, or a file lacks its content.
     """
     index = GitIndex(Path(folder).resolve())
-    files, skipped = _read_files(folder, exclude, private, index)
+    files, skipped, secrets = _read_files(folder, exclude, private, index)
     _refuse_unfiltered(files)
     if runs_here:
         contents = {path: content for path, (_, content) in files.items()}
@@ -77,7 +68,7 @@ def read_project(
     if not warns:
         return Upload(*snapshots.pack(files), ())
     warnings = (
-        *_warnings(skipped, files),
+        *_warnings(skipped, secrets, files),
         *_checkout_warnings(Path(folder), exclude, files),
         *index.warnings(files),
     )
@@ -86,8 +77,8 @@ def read_project(
 
 def _read_files(
     folder: str, exclude: Sequence[str], private: Iterable[Path], index: GitIndex | None = None
-) -> tuple[dict[str, tuple[FileKind, bytes]], set[str]]:
-    """Return the files by their relative paths, and the paths that cannot be uploaded."""
+) -> tuple[dict[str, tuple[FileKind, bytes]], set[str], set[str]]:
+    """Return the files by their relative paths, the paths that cannot be uploaded, and secrets."""
     root = Path(folder).resolve()
     hidden = {file_names.key(os.path.realpath(path)) for path in private}
 
@@ -106,8 +97,21 @@ def _read_files(
 
     if index:
         files = index.restore(files)
-    code = {path: file for path, file in files.items() if not _SAVED_PLAN.match(file[1])}
-    return code, statuses.keys() - files.keys()
+
+    rules = list(rules_of(root, exclude))
+    secrets = {path for path, file in files.items() if _is_withheld(root, path, rules, file[1])}
+    code = {
+        path: file
+        for path, file in files.items()
+        if path not in secrets and not _SAVED_PLAN.match(file[1])
+    }
+    return code, statuses.keys() - files.keys(), secrets
+
+
+def _is_withheld(root: Path, path: str, rules: Sequence[Rule], content: bytes = b"") -> bool:
+    """Return whether a file looks like a secret, and no rule of `exclude` includes it."""
+    is_secret = is_secret_file(path.rpartition("/")[2], content)
+    return is_secret and verdict(str(root / path), False, rules) is not False
 
 
 def is_saved_plan(path: str) -> bool:
@@ -124,7 +128,7 @@ def copy_project(
 
     Raises the errors of `read_project`, or OSError.
     """
-    files, _ = _read_files(folder, exclude, private)
+    files, _, _ = _read_files(folder, exclude, private)
     target.mkdir(mode=0o700, parents=True)
     for path, (kind, content) in files.items():
         (target / path).parent.mkdir(parents=True, exist_ok=True)
@@ -136,15 +140,19 @@ def file_statuses(
 ) -> Iterator[tuple[str, os.stat_result]]:
     """Yield the absolute path and the status of each file that `read_project` reads.
 
-    Raises OSError.
+    That includes the files that are secret only by their content. Raises OSError.
     """
     root = Path(folder).resolve()
     hidden = {file_names.key(os.path.realpath(path)) for path in private}
+    rules = list(rules_of(root, exclude))
     for path, status in _walk(root, exclude, hidden):
-        yield f"{root}{os.sep}{path.replace('/', os.sep)}", status
+        if not _is_withheld(root, path, rules):
+            yield f"{root}{os.sep}{path.replace('/', os.sep)}", status
 
 
-def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]) -> Iterator[str]:
+def _warnings(
+    skipped: Collection[str], secrets: Collection[str], files: dict[str, tuple[FileKind, bytes]]
+) -> Iterator[str]:
     if skipped:
         names = [path.encode(errors="replace").decode() for path in sorted(skipped)]
         yield f"not uploaded (link out of the project, or name not in UTF-8): {first_of(names)}"
@@ -154,12 +162,15 @@ def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]
         for path, (kind, content) in sorted(files.items())
         if kind != "link"
     ]
-    if secrets := [path for path, name, content in plain if _is_secret(name, content)]:
-        yield (
-            f"the upload contains what looks like secrets: {first_of(secrets)}; "
-            "list such files in .gitignore, or in `exclude` if they are committed, "
-            "or use `env_file`"
+    if secrets:
+        yield printable(
+            f"not uploaded (looks like a key or an env file): {first_of(sorted(secrets))}; "
+            "give tasks the values as secrets, or add `!NAME` to `exclude` to upload a file"
         )
+
+    modules = ((path, content) for path, name, content in plain if name.endswith(".py"))
+    if keys := [path for path, content in modules if has_private_key(content)]:
+        yield f"the code contains a private key: {first_of(keys)}; give it as a secret in `env`"
 
     lists = ((path, content) for path, name, content in plain if _PACKAGE_LIST.fullmatch(name))
     if logins := [path for path, content in lists if _LOGIN.search(content)]:
@@ -215,19 +226,6 @@ def _is_empty_folder(folder: Path) -> bool:
     with suppress(OSError, ValueError):
         return not any(folder.iterdir())
     return False
-
-
-def _is_secret(name: str, content: bytes) -> bool:
-    if name in _SHELL_SETTINGS and _SECRET_VALUE.search(content):
-        return True
-    return bool(_SECRET_NAME.fullmatch(name) or _PRIVATE_KEY.search(content) or _is_backup(content))
-
-
-def _is_backup(content: bytes) -> bool:
-    """Return whether a file is a backup or dump of flowctl, which has inputs, links and tokens."""
-    with suppress(zlib.error):
-        content = zlib.decompressobj(wbits=_GZIP).decompress(content, len(_BACKUP))
-    return content.startswith(_BACKUP)
 
 
 def _walk(

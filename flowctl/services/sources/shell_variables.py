@@ -1,16 +1,11 @@
-"""Chooses the variables of a shell that an application needs.
+"""Chooses the variables of a shell that an application needs."""
 
-The workers of Celery inherit them all.
-"""
-
-import json
 import os
 import re
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 
 from flowctl.base.text.formatting import first_of
-from flowctl.model.networks.secret import MAX_SIZE
 
 _OF_SESSION = re.compile(
     r"PATH|HOME|LANG(?:UAGE)?|TZ|TE?MP(?:DIR)?|USER(?:NAME)?|LOGNAME|SHELL"
@@ -32,13 +27,6 @@ _OF_SESSION = re.compile(
     r"|COMPUTERNAME|USER(?:DNS)?DOMAIN\w*|LOGONSERVER|SESSIONNAME|DRIVERDATA|ONEDRIVE\w*"
 )
 """Variables that describe a machine, a terminal or a tool, and so must not reach other hosts."""
-_OF_TERMINALS = re.compile(
-    r"(?:KITTY|KONSOLE|ITERM|ALACRITTY|WEZTERM|VTE|WT|WSL|DESKTOP|SYSTEMD|DIRENV|STARSHIP|ATUIN)_.*"
-    r"|(?:TERM|TERMINAL|TERMINATOR|LESS|MOTD|GNOME)_.*"
-    r"|WINDOW(?:ID|PATH)?|STY|XAUTHORITY|SESSION_MANAGER|INVOCATION_ID"
-    r"|JOURNAL_STREAM|PROMPT_COMMAND"
-)
-"""Variables that usually differ between terminals, but whose names an application may use too."""
 _OF_PROGRAMS = re.compile(
     r"LANG(?:UAGE)?|LC_(?!TERMINAL).*|TZ|TMPDIR|CONDA_PREFIX|XDG_(?:CONFIG|DATA|CACHE|STATE)_HOME"
     r"|PYTHON(?:HASHSEED|UTF8|IOENCODING|WARNINGS|OPTIMIZE|DONTWRITEBYTECODE|TZPATH)"
@@ -91,17 +79,6 @@ def of_session(environ: Mapping[str, str], interpreter: str) -> dict[str, str]:
     return variables | {"PATH": os.pathsep.join(dict.fromkeys(folders))}
 
 
-def fit_in_secret(names: Iterable[str], environ: Mapping[str, str]) -> bool:
-    """Return whether one secret can hold these variables.
-
-    >>> fit_in_secret(["A"], {"A": "text"}), fit_in_secret(["A"], {"A": "no UTF-8: \\udcff"})
-    (True, False)
-    """
-    values = {name: environ[name] for name in names}
-    is_text = all(text.encode(errors="replace").decode() == text for text in values.values())
-    return is_text and len(json.dumps(values)) <= MAX_SIZE
-
-
 def used(names: Iterable[str], looked_up: Collection[str]) -> list[str]:
     """Return the names that an application looks up.
 
@@ -110,16 +87,6 @@ def used(names: Iterable[str], looked_up: Collection[str]) -> list[str]:
     """
     prefixes = (*_OF_FRAMEWORKS, *(name for name in looked_up if name.endswith("_")))
     return [name for name in names if name in looked_up or name.startswith(prefixes)]
-
-
-def inherited(names: list[str], looked_up: Collection[str]) -> list[str]:
-    """Return all names, except for those of a terminal that the application does not look up.
-
-    >>> inherited(["AWS_PROFILE", "DESKTOP_URL", "WINDOWID"], {"DESKTOP_URL"})
-    ['AWS_PROFILE', 'DESKTOP_URL']
-    """
-    needed = used(names, looked_up)
-    return [name for name in names if name in needed or not _OF_TERMINALS.fullmatch(name)]
 
 
 def sentence(passed: list[str], shell: Iterable[str]) -> str:

@@ -18,6 +18,7 @@ lazy import peewee
 lazy from psycopg2.extensions import encrypt_password, parse_dsn
 
 from flowctl.base.clock import SystemClock, until_deadline
+from flowctl.base.config import server_tls
 from flowctl.base.config.passwords import Candidates
 from flowctl.base.config.settings import redact
 from flowctl.base.forking import sever
@@ -110,6 +111,7 @@ _PREAMBLE = re.compile(
     r"^connection to server at .+? failed: | Is the server running on that host .*$"
 )
 """Text around the reason in messages of libpq; the location is added by us."""
+_TLS_PROBLEM = re.compile(r"SSL was required|certificate")
 _AWAY = "check that Postgres is running and FLOWCTL_STATE is correct"
 _NO_PRIMARY = (
     "a failover usually takes less than a minute: try again. "
@@ -197,6 +199,7 @@ class PostgresDriver(Driver):
         self.location = redact(url)
         self._watch = StatementTimeout()
         self._dsn = self._options(url)
+        self._requires_tls = "sslmode" in self._dsn and "sslmode=" not in url
         self.servers = _servers(self._dsn)
         """The host and the port of each server in the URL, with the options that select it."""
 
@@ -209,7 +212,8 @@ class PostgresDriver(Driver):
 
     def _options(self, url: str) -> dict[str, Any]:
         try:
-            return _CONNECTION | _select_primary(parse_dsn(url))
+            given = parse_dsn(url)
+            return _CONNECTION | _select_primary(given) | server_tls.database_options(given)
         except self.errors as error:
             raise Misconfigured(f"{self.location}: {str(error).strip()}") from error
 
@@ -442,6 +446,8 @@ class PostgresDriver(Driver):
 
     def _outage_remedy(self, text: str) -> str:
         """Return the remedy for a lost connection; the answer of a standby proves the URL."""
+        if self._requires_tls and _TLS_PROBLEM.search(text):
+            return server_tls.DATABASE_REMEDY
         if len(self.servers) < 2:
             return _AWAY
         if standbys := len(_STANDBY.findall(text)):

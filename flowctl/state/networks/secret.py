@@ -53,6 +53,13 @@ class Secrets(Repository):
         )
 
     @reading
+    def fingerprint(self, network: str, name: str) -> str:
+        """Return the fingerprint of a secret, also outside the selected environment; or nothing."""
+        query = "SELECT fingerprint FROM secret WHERE network = {0} AND name = {0}"
+        query = query.format(self.database.driver.parameter)
+        return next((text for (text,) in self.database.execute(query, (network, name))), "")
+
+    @reading
     def of_stable_sides(self, network: str = "") -> dict[tuple[str, str], frozenset[str]]:
         """Return the secrets that the previous code in a rollout uses, by network and processor."""
         fields = ProcessorRow.network, ProcessorRow.name, ProcessorRow.stable

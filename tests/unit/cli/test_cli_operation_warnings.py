@@ -81,10 +81,6 @@ def test_an_agent_with_deployments_of_another_network_is_not_removed(
     flowctl.ok("agent", "rm", "one", "-n", "other", "-y", "--force")
 
 
-def test_saving_variables_in_the_library_names_them(flowctl: Command) -> None:
-    assert "can read the values of DSN" in flowctl.ok("library", "add", "saver", "store").err
-
-
 @pytest.mark.slow
 def test_a_backup_names_what_it_lacks_and_its_recovery_what_runs_again(
     flowctl: Command, control: Control, tmp_path: Path

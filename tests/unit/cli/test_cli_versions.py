@@ -150,7 +150,7 @@ def test_strict_fails_for_the_warnings_of_an_upload(tmp_path: Path) -> None:
     for words in (["plan", "--exit-code"], ["plan", "-q"], ["apply"]):
         refused = flowctl(*words, str(recipe), "--strict")
         assert (refused.code, "1 warning with --strict" in refused.err) == (15, True), refused
-    assert "looks like secrets" in refused.err
+    assert "looks like a key or an env file" in refused.err
     assert flowctl("show", "network", "shop").code == 4
     (project / "credentials.json").unlink()
     flowctl.ok("plan", str(recipe), "--strict")

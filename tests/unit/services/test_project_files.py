@@ -107,7 +107,9 @@ def test_links_out_of_the_project_and_secrets_are_reported(tmp_path: Path) -> No
     assert b"a.py" in upload.blobs.values()
     assert b"text" not in upload.blobs.values()
     assert upload.warnings[0].endswith(": out")
-    assert "secrets: .env, tls.pem;" in upload.warnings[1]
+    assert "env file): .env, tls.pem;" in upload.warnings[1]
+    assert key.encode() not in upload.blobs.values()
+    assert key.encode() in read_project(str(project), ["!tls.pem"]).blobs.values()
 
 
 def test_a_database_in_the_upload_is_reported(tmp_path: Path) -> None:
@@ -140,4 +142,4 @@ def test_keys_and_backups_of_flowctl_count_as_secrets(tmp_path: Path) -> None:
     (tmp_path / "nightly.gz").write_bytes(gzip.compress(b'{"dump":1,"schema":43}\n'))
     (tmp_path / "prices.gz").write_bytes(gzip.compress(b'{"tea":1}\n'))
     (warning,) = read_project(str(tmp_path)).warnings
-    assert "looks like secrets: nightly.gz, secret.keys;" in warning
+    assert "env file): nightly.gz, secret.keys;" in warning

@@ -75,30 +75,31 @@ def warning(plan: Plan, part: str) -> str:
 
 
 @pytest.mark.slow
-def test_one_host_runs_it_in_place_with_the_shell(
+def test_one_host_runs_it_in_place_with_the_variables_that_it_uses(
     control: Control, found: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("READ_BY_A_PROGRAM", "value")
+    monkeypatch.setenv("CELERY_ZONE", "north")
+    monkeypatch.setenv("DEPLOY_KEY", "of-the-job")
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:/opt/tools:/bin")
     monkeypatch.setenv("FLOWCTL_HOME", "../home")
     found["modules"] = [
         str(Path.cwd() / name) for name in ("shop/a.py", "b.py", "v/site-packages/c.py")
     ]
     spec, plan = apply(control)
-    assert "READ_BY_A_PROGRAM" in warning(plan, "all variables of this shell")
+    assert "CELERY_ZONE" in warning(plan, "of the variables of this shell")
     assert [name for name in spec.env if name.startswith("FLOWCTL_")] == []
     assert spec.source.watch == ("shop",)
     assert (spec.source.kind, spec.source.path) == ("path", str(Path.cwd()))
     assert (spec.python, spec.host, spec.env["PATH"]) == (sys.executable, "", "/opt/tools:/bin")
-    assert "READ_BY_A_PROGRAM" in spec.env_file[0].shell
+    assert {"CELERY_ZONE", "DEPLOY_KEY"} & {*spec.env_file[0].shell} == {"CELERY_ZONE"}
 
     monkeypatch.setenv("PATH", "/opt/tools:/bin")
     _, plan = apply(control)
     assert (plan.changes.is_empty, plan.warnings) == (True, ())
     monkeypatch.setenv("ADMIN_TOKEN", "of-another-person")
-    assert "new there: ADMIN_TOKEN; " in warning(apply(control)[1], "all variables of this shell")
-    monkeypatch.delenv("READ_BY_A_PROGRAM")
-    assert warning(apply(control)[1], "the tasks lose READ_BY_A_PROGRAM")
+    assert apply(control)[1].changes.is_empty
+    monkeypatch.delenv("CELERY_ZONE")
+    assert warning(apply(control)[1], "the tasks lose CELERY_ZONE")
 
 
 @pytest.mark.slow

@@ -92,7 +92,7 @@ def test_a_version_fixes_the_commit(
 
 
 def test_a_saved_plan_and_an_export_keep_their_commit(me: Control, repository: Repository) -> None:
-    saved = saved_plans.save([plan(me, git(repository))])
+    saved = saved_plans.save(me, [plan(me, git(repository))])
     repository.commit()
     applying.carry_out(me, applying.reload(me, saved, "n.plan"))
     assert spec(me).source.commit == repository.first

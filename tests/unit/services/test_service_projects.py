@@ -126,7 +126,7 @@ def test_versions_exports_and_copies_keep_their_code(me: Control, project: Path)
 
 
 def test_a_saved_plan_uploads_only_the_files_that_were_planned(me: Control, project: Path) -> None:
-    saved = saved_plans.save([plan(me, project)])
+    saved = saved_plans.save(me, [plan(me, project)])
     write(project, {"README": "other"})
     with pytest.raises(Refused, match="is not the content of"):
         applying.reload(me, saved, "plan")
@@ -255,7 +255,7 @@ def test_values_of_an_env_file_reach_only_executors(me: Control, project: Path) 
     ]
     dumped: list[bytes] = []
     me.store.dumps.dump(dumped.append)
-    shown = (dumped, first, second, saved_plans.save([first, second]), recipes.export(me, "n"))
+    shown = (dumped, first, second, saved_plans.save(me, [first, second]), recipes.export(me, "n"))
     assert "hunter" not in repr(shown)
     (project / ".env").unlink()
     assert "stored values stay in use" in plan(me, project, keys, **top).warnings[0]

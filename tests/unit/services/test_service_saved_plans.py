@@ -10,7 +10,9 @@ from tests.support import stores
 
 @pytest.mark.parametrize("name", ["", "a/b", "a\\u0000"])
 def test_a_saved_plan_with_an_invalid_network_is_refused(control: Control, name: str) -> None:
-    saved = saved_plans.save([recipes.plan(control, recipe_reading.from_spec(stores.shop()))])
+    saved = saved_plans.save(
+        control, [recipes.plan(control, recipe_reading.from_spec(stores.shop()))]
+    )
     assert [plan.recipe.spec for plan in saved_plans.reload(control, saved)] == [stores.shop()]
     changed = saved.replace(b'"shop"', f'"{name}"'.encode())
     assert changed != saved

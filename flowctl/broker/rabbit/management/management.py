@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from flowctl.base import decoding
 from flowctl.base.config.addresses import nodes_of
+from flowctl.base.config.server_tls import check_broker
 from flowctl.base.text.environments import is_pattern
 from flowctl.broker.rabbit.address import tls_context
 from flowctl.broker.rabbit.arguments import UNTRUSTED, network_exchange, socket_exchange
@@ -53,6 +54,8 @@ class RabbitAccounts:
 
         Both may contain a user and a password; those of the AMQP URL are the default.
         """
+        if not address:
+            check_broker(broker)
         amqp = urlsplit(nodes_of(broker)[0])
         http = urlsplit(address)
         self._base, *self._others = map(_default_address, nodes_of(broker))

@@ -88,8 +88,6 @@ def add(
         entry = library.add(control, name, processors, description)
         sentence = f"library entry {entry.address} saved"
         show_done(session.flags, "library", entry.name, sentence, {"number": entry.version})
-        if exposed := library.describe_exposed(entry):
-            print_message(session.flags, f"warning: {exposed}")
 
 
 @app.command(name="delete", epilog="flowctl library delete rows")

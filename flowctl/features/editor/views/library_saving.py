@@ -53,8 +53,7 @@ class LibrarySaving:
         def save(description: str) -> None:
             def act(control: Control) -> str:
                 saved = library.save(control, name, source, chosen, description.strip())
-                sentences = f"library entry {saved.address} saved", library.describe_exposed(saved)
-                return "; ".join(filter(None, sentences))
+                return f"library entry {saved.address} saved"
 
             self._action_runner.carry_out(act, library.add_command(name, source.name, chosen))
 

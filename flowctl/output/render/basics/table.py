@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from flowctl.base.text.formatting import NOTHING, count, one_line, plain, plural
 from flowctl.model.cuts import MOST_COUNTED, Bounded, Cut
 from flowctl.model.synonyms import by_stored_name, current_of
+lazy from flowctl.model.networks.hidden_variables import shown_variables
 
 VERSION = 1
 """The version of the JSON documents."""
@@ -229,6 +230,8 @@ def _with_current_keys(value: object, converted: Any) -> Any:
     if not isinstance(value, msgspec.Struct):
         return converted
     fields = by_stored_name(value)
+    if converted.get("env"):
+        converted["env"] = shown_variables(converted["env"])
     kind = _KINDS.get(type(value).__name__.removesuffix("Spec"))
     return {
         current_of(kind, key) if kind else key: _with_current_keys(fields[key], item)

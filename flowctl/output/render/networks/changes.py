@@ -13,6 +13,7 @@ from flowctl.base.config.settings import redact_urls
 from flowctl.base.text.formatting import plain, plural, printable
 from flowctl.model.addresses import QueueName
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.hidden_variables import shown_document, shown_network
 from flowctl.model.networks.words import OF_RECIPES, Words
 from flowctl.model.summaries import AffectedWork
 from flowctl.model.synonyms import by_stored_name, current_of
@@ -153,7 +154,7 @@ def with_tone(row: str, sign: str = "") -> Line:
 
 def _plainly(spec: object, name: str) -> Any:
     """Return a field of a spec as a JSON value; a mapping loses its empty entries."""
-    value = builtin(by_stored_name(spec)[name])
+    value = shown_document({name: builtin(by_stored_name(spec)[name])})[name]
     if isinstance(value, dict):
         value = {key: item for key, item in value.items() if item not in ("", [], 0, None)}
     return value
@@ -186,7 +187,7 @@ def _recipe_lines(kind: str, spec: Any, words: Words) -> list[str]:
         del values["version"]
         return text_of(_with_worded_keys(values, words)).splitlines()
     parts: dict[str, Any] = {f"{kind}s": (spec,)}
-    section = recipe_values(NetworkSpec(name="", **parts))[f"{kind}s"]
+    section = recipe_values(shown_network(NetworkSpec(name="", **parts)))[f"{kind}s"]
     if kind == "processor":  # a recipe omits the default, which depends on other objects
         section = {"concurrency": spec.concurrency} | _with_worded_keys(section[spec.name], words)
     return text_of(section).splitlines()

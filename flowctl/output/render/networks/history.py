@@ -11,6 +11,7 @@ from typing import Any
 
 from flowctl.base.text.formatting import age, clock_time, one_line, plural
 from flowctl.model.cluster.journal import Entry
+from flowctl.model.networks.hidden_variables import shown_document
 from flowctl.output.render.basics.table import Field, Sheet, build, builtin
 from flowctl.recipe.changes.change_text import difference_text
 
@@ -81,7 +82,7 @@ def entry_sheet(entry: Entry, now: datetime) -> Sheet:
 
     parts = [text for difference in entry.differences if (text := difference_text(difference))]
     document = table.items[0] | {
-        "differences": builtin(entry.differences),
+        "differences": shown_document(builtin(entry.differences)),
         "shift": builtin(entry.shift),
     }
     texts = (("Changes", "\n".join(parts) + "\n"),) if parts else ()

@@ -7,6 +7,7 @@ from typing import Any
 from flowctl.base.text.formatting import clock_time, one_line, printable
 from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.networks.hidden_variables import shown_document, shown_network
 from flowctl.model.networks.library import LibraryEntry, Outdated
 from flowctl.output.render.basics.highlighting import numbered
 from flowctl.output.render.basics.lines import EMPTY, Line, line
@@ -41,7 +42,7 @@ def entry_sheet(entry: LibraryEntry, versions: Sequence[int]) -> Sheet:
     sockets = [row for spec in entry.recipe.processors for row in _sockets(spec)]
     tables = [values_table("sockets", "socket parameters description", sockets)] if sockets else []
 
-    document = builtin(entry)
+    document = shown_document(builtin(entry))
     # The key `version` of a document is that of its format.
     document["number"] = document.pop("version")
 
@@ -51,7 +52,7 @@ def entry_sheet(entry: LibraryEntry, versions: Sequence[int]) -> Sheet:
         properties=pairs,
         document=document,
         tables=tuple(("Sockets", table) for table in tables),
-        texts=(("Recipe", dump(entry.recipe)),),
+        texts=(("Recipe", dump(shown_network(entry.recipe))),),
     )
 
 
@@ -106,7 +107,7 @@ def code_lines(entry: LibraryEntry) -> list[Line]:
 
 def recipe_lines(entry: LibraryEntry) -> list[Line]:
     """Return the recipe of an entry."""
-    return [line(printable(row)) for row in dump(entry.recipe).splitlines()]
+    return [line(printable(row)) for row in dump(shown_network(entry.recipe)).splitlines()]
 
 
 def _format_list(value: Any, _now: datetime) -> str:

@@ -16,7 +16,9 @@ SECRET = "hunter2-canary"
 
 
 def test_a_url_becomes_parameters_with_bounded_waits() -> None:
-    parameters = parameters_of(f"amqp://me:{SECRET}@host:5673/flows", "agent publish")
+    parameters = parameters_of(
+        f"amqp://me:{SECRET}@host:5673/flows?verify=verify_none", "agent publish"
+    )
     assert (parameters.host, parameters.port) == ("host", 5673)
     assert parameters.virtual_host == "flows"
     assert parameters.heartbeat == 15
@@ -45,7 +47,7 @@ def test_a_private_authority_spares_the_time_to_load_those_of_the_system(
 
 
 @pytest.mark.parametrize(
-    "url", [f"amqp://me:{SECRET}@host:port/", f"amqp://me:{SECRET}@host/?heartbeat=x"]
+    "url", [f"amqp://me:{SECRET}@localhost:port/", f"amqp://me:{SECRET}@localhost/?heartbeat=x"]
 )
 def test_invalid_url_is_reported_without_its_password(url: str) -> None:
     with pytest.raises(Misconfigured) as caught:
@@ -111,5 +113,5 @@ def test_missing_certificates_are_reported() -> None:
 
 def test_an_unknown_option_is_named_without_its_value() -> None:
     with pytest.raises(Misconfigured, match='the option "colour" cannot be used') as caught:
-        parameters_of(f"amqp://h/?heartbeat=5&colour={SECRET}", "n")
+        parameters_of(f"amqp://localhost/?heartbeat=5&colour={SECRET}", "n")
     assert SECRET not in str(caught.value)

@@ -1,8 +1,11 @@
-"""Decides what is secret in a file of variables, and therefore masked in logs. Pure."""
+"""Decides which variables are secret, and therefore encrypted and masked. Pure."""
 
 import re
+import shlex
 from collections.abc import Iterator, Mapping
 from urllib.parse import unquote
+
+from flowctl.base.text.secret_forms import MASK, MIN_LENGTH
 
 _SECRET_WORD = re.compile(
     "secret(?!ar)|passw|passphrase|credential|private|webhook_url"
@@ -26,6 +29,7 @@ _URL_PASSWORD = re.compile(r"://[^\s/:@]*:([^\s/]+)@")
 _PARAMETER = re.compile(r"(?:^|[?&;\s])([\w.-]+)=('[^']*'|[^&;\s]+)")
 """In the query of a URL, or in a connection string such as `host=db password=x`."""
 _SIGNATURES = ("sig", "signature")
+_ASSIGNMENT = re.compile(r"^((?:--[\w-]+=)?(\w[\w.-]*)=)(.*)", re.DOTALL)
 
 
 def secret_parts(variables: Mapping[str, str]) -> Iterator[str]:
@@ -36,20 +40,64 @@ def secret_parts(variables: Mapping[str, str]) -> Iterator[str]:
     ['abcd', 'efgh']
     """
     for name, value in variables.items():
-        if _is_secret(name, value):
+        if _has_secret_name(name, value):
             yield value
         for password in _passwords(value):
             yield from dict.fromkeys((password, unquote(password)))
 
 
+def is_secret(name: str, value: str) -> bool:
+    """Return whether a variable is a secret or contains one.
+
+    >>> is_secret("DB", "pg://shop:hush@db"), is_secret("DB", "pg://db"), is_secret("API_KEY", "")
+    (True, False, False)
+    """
+    return any(len(part) >= MIN_LENGTH for part in secret_parts({name: value}))
+
+
+def hidden(name: str, value: str) -> str:
+    """Return the value of a variable without its secrets.
+
+    >>> hidden("API_TOKEN", "abcd"), hidden("DB", "pg://shop:hush@db"), hidden("ZONE", "north")
+    ('***', 'pg://shop:***@db', 'north')
+    """
+    for part in secret_parts({name: value}):
+        value = value.replace(part, MASK) if len(part) >= MIN_LENGTH else value
+    return value
+
+
+def is_hidden(name: str, value: str) -> bool:
+    """Return whether a value is a result of `hidden` that lacks something."""
+    return MASK in value and MASK in secret_parts({name: value})
+
+
+def hidden_command(command: str) -> str:
+    """Return a command line without the secrets in its words `NAME=VALUE`.
+
+    >>> hidden_command("flowctl update --env API_TOKEN=abcd '--env=PASSWORD=a b c' --env A=1234")
+    "flowctl update --env 'API_TOKEN=***' '--env=PASSWORD=***' --env A=1234"
+    """
+    if "=" not in command:
+        return command
+    try:
+        words = shlex.split(command)
+    except ValueError:  # it was shortened within quotes
+        words = command.split()
+
+    shown = [
+        _ASSIGNMENT.sub(lambda part: part[1] + hidden(part[2], part[3]), word) for word in words
+    ]
+    return command if shown == words else shlex.join(shown)
+
+
 def _passwords(value: str) -> Iterator[str]:
     yield from _URL_PASSWORD.findall(value)
     for name, text in _PARAMETER.findall(value):
-        if name.lower().endswith(_SIGNATURES) or _is_secret(name, text):
+        if name.lower().endswith(_SIGNATURES) or _has_secret_name(name, text):
             yield text.strip("'")
 
 
-def _is_secret(name: str, value: str) -> bool:
+def _has_secret_name(name: str, value: str) -> bool:
     """Return whether to mask a value; switches and limits would match ordinary output."""
     name = _TOKEN_IN_CAMEL_CASE.sub("_", name).lower()
     if value.lower() in _SWITCHES:

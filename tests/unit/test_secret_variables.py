@@ -2,7 +2,7 @@
 
 import pytest
 
-from agentd.execution.secret_variables import secret_parts
+from flowctl.base.text.secret_variables import secret_parts
 
 
 @pytest.mark.parametrize(
