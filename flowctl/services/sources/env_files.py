@@ -185,8 +185,7 @@ def plan(
             planned.compare(file, values, _protected(spec, file, from_shell), stored.get(name, ""))
             if name in stored and name in planned.changed:
                 _refuse_incomplete([*warnings, *_empty_parts(file, environment)])
-            if environment and from_shell and name in planned.changed:
-                _refuse_production_values(control, spec.name, file, values, from_shell)
+            _refuse_production_values(control, planned, file, values, from_shell)
 
     if warns:
         planned.warnings += _unused_by_builds(spec, read)
@@ -233,12 +232,16 @@ def for_copy(file: EnvFile, environment: str) -> EnvFile:
 
 def _refuse_production_values(
     control: Control,
-    copy: str,
+    planned: EnvFiles,
     file: EnvFile,
     values: Mapping[str, str],
     from_shell: Collection[str],
 ) -> None:
-    """Refuse the secrets of a shell from which production has been applied."""
+    """Refuse to give a copy the secrets of a shell from which production has been applied."""
+    copy = planned.spec.name
+    if not (environments.environment_in_name(copy) and file.secret in planned.changed):
+        return
+
     names = [name for name in from_shell if secret_variables.is_secret(name, values[name])]
     original = environments.original_of(copy)
     stored = control.store.secrets.fingerprint(original, file.secret) if names else ""
