@@ -456,10 +456,10 @@ def _child(node: Node, index: int) -> Node:
     return children(node)[index]
 
 
-def missed_deadline(time: Time | None, stopped: Sequence[str]) -> Failure:
+def missed_deadline(time: Time | None, stopped: Sequence[str], reasons: str = "") -> Failure:
     """Return the failure of a part whose deadline has stopped the steps with these sockets.
 
-    `time` is None if the deadline is that of an outer canvas.
+    `time` is None if the deadline is that of an outer canvas. `reasons` are why the steps waited.
 
     >>> missed_deadline(600.0, ["a.x"]).message
     'it has not ended before its deadline of 10m; it was stopped at a.x'
@@ -471,6 +471,8 @@ def missed_deadline(time: Time | None, stopped: Sequence[str]) -> Failure:
         message += f" of {duration(time)}"
     if stopped:
         message += f"; it was stopped at {first_of(stopped)}"
+    if reasons:
+        message += f"; last reason: {reasons}"
     return Failure(type=DEADLINE, message=message)
 
 

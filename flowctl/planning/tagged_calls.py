@@ -5,7 +5,7 @@ makes one run with the tags of all these orders.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from flowctl.base.text.formatting import plural
 from flowctl.model.calls.calls import Call
@@ -13,11 +13,8 @@ from flowctl.model.calls.messages import PURGED, REMOVED
 from flowctl.model.calls.runs import RunState, SentCall
 from flowctl.model.calls.tag_spellings import findable, spellings
 from flowctl.model.calls.tags import Selector, Tag, split_term
-from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.model.states import TERMINAL
 from flowctl.portable.tasks.derived_ids import is_keyed_id
-
-Link = tuple[str, str]
-"""The IDs of a call and of one that results from it."""
 
 
 def matches(tag: Tag, term: str) -> bool:
@@ -78,15 +75,14 @@ def may_run(call: Call) -> bool:
     return is_left or call.status not in TERMINAL
 
 
-def may_continue(state: RunState | None, run_calls: Sequence[Call]) -> bool:
-    """Return whether a run may have calls left, dead letters among them.
+def needs_cancellation(state: RunState | None, run_calls: Sequence[Call], *, is_open: bool) -> bool:
+    """Return whether a run is open, or has failures to give up.
 
-    Without the record of its first call that is unknown, so it may.
+    Without the record of its first call that is unknown, so it does.
     """
-    if state is None or not state.has_ended or state.failed:
+    if is_open or state is None or state.failed:
         return True
-    has_first_call = any(str(call.id) == state.id for call in run_calls)
-    return not has_first_call or any(map(may_run, run_calls))
+    return not any(str(call.id) == state.id for call in run_calls)
 
 
 def by_run(calls: Iterable[Call]) -> defaultdict[str, list[Call]]:
@@ -95,67 +91,6 @@ def by_run(calls: Iterable[Call]) -> defaultdict[str, list[Call]]:
     for call in calls:
         runs[call.run_id].append(call)
     return runs
-
-
-def gathering_calls(calls: Sequence[Call], generators: Mapping[str, str]) -> dict[str, str]:
-    """Return the call of the generator for each call that got a whole list.
-
-    `generators` has the socket of the generator by plug.
-    """
-    by_id = {str(call.id): call for call in calls}
-    generator_calls: dict[str, str] = {}
-    for call in calls:
-        if call.plug not in generators or call.status in (CallStatus.WAITING, CallStatus.JOINED):
-            continue
-        ancestor = by_id.get(call.parent)
-        while ancestor and ancestor.socket != generators[call.plug]:
-            ancestor = by_id.get(ancestor.parent)
-        if ancestor:
-            generator_calls[call.id] = ancestor.id
-    return generator_calls
-
-
-def descent(
-    calls: Sequence[Call], joined: Mapping[str, str], gathering: Mapping[str, str]
-) -> list[Link]:
-    """Return which calls result from which.
-
-    `joined` has the call that received each value in a join.
-
-    The `gathering_calls` result from their generator, and not from the value that happened to
-    arrive last. A retry also results from the parent of its failure, whose record may be deleted.
-    """
-    links = [(gathering.get(call.id, call.parent), str(call.id)) for call in calls]
-    links += [(call.replays, call.id) for call in calls]
-    return [link for link in (*links, *joined.items()) if link[0]]
-
-
-def later_calls(links: Iterable[Link]) -> dict[str, list[str]]:
-    """Return the calls that result directly from each call."""
-    later = defaultdict[str, list[str]](list)
-    for source, result in links:
-        later[source].append(result)
-    return later
-
-
-def earlier_calls(links: Iterable[Link]) -> dict[str, list[str]]:
-    """Return the calls from which each call results directly."""
-    return later_calls((result, source) for source, result in links)
-
-
-def reachable(ids: Iterable[str], neighbours: Mapping[str, Sequence[str]]) -> set[str]:
-    """Return calls with all their descendants, given the `later_calls`, or all their ancestors.
-
-    >>> sorted(reachable(["b"], later_calls([("a", "b"), ("b", "c"), ("a", "d")])))
-    ['b', 'c']
-    """
-    reached = set(ids)
-    unread = list(reached)
-    while unread:
-        new = set(neighbours.get(unread.pop(), ())) - reached
-        reached |= new
-        unread += new
-    return reached
 
 
 def has_several_values(receivers: Iterable[tuple[Tag, str]]) -> bool:

@@ -42,6 +42,7 @@ lazy from flowctl.state.calls.left_values import LeftValues
 lazy from flowctl.state.calls.list_keys import ListKeys
 lazy from flowctl.state.calls.list_values import ListValues
 lazy from flowctl.state.calls.open_canvases import OpenCanvases
+lazy from flowctl.state.calls.open_runs import OpenRuns
 lazy from flowctl.state.calls.outbox import Outbox
 lazy from flowctl.state.calls.parked import ParkedMessages
 lazy from flowctl.state.calls.part_counts import PartCounts
@@ -180,6 +181,8 @@ class Traffic:
     """Which worker runs a call, and the messages of long calls."""
     canvases = _repository(lambda: OpenCanvases)
     """Canvases that have not ended, and the steps that they still need."""
+    open_runs = _repository(lambda: OpenRuns)
+    """Runs in which calls may yet run."""
     cancels = _repository(lambda: Cancels)
     """Cancelled calls, canvases and runs."""
     tag_requests = _repository(lambda: TagRequests)

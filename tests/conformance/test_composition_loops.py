@@ -10,7 +10,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.output.render.calls.call_tables import summarize_run
 from flowctl.output.render.calls.callpage import call_lines
 from flowctl.output.render.calls.traces import branches
-from flowctl.planning.lineage import Lineage
+from flowctl.planning.descent import CAUSED, Descent
 from flowctl.services.calls import cancellations, outcomes, queued, results
 from flowctl.services.repairs import replays
 from flowctl.state.calls import long_runs
@@ -72,7 +72,7 @@ def test_the_replay_of_a_round_continues_the_loop_in_a_new_run(flow: LocalFlow) 
 def test_later_rounds_follow_from_a_round(flow: LocalFlow) -> None:
     handle = page.send(0, 3)
     rounds = calls_at(handle, "page")
-    followers = Lineage(handle.trace().calls, {}).origins([rounds[1]])
+    followers = Descent(handle.trace().calls).origins([rounds[1].id], CAUSED)
     assert [call.id in followers for call in rounds] == [False, False, True, True]
 
 

@@ -87,7 +87,7 @@ def test_numbers_follow_the_versions_of_a_renamed_network(control: Control) -> N
 
 
 def test_a_version_selects_the_calls_of_its_copies(control: Control) -> None:
-    for spec in (billing(), user(), billing(timeout=5.0)):
+    for spec in (billing(), user(), billing(env={"RATE": "2"})):
         apply(control, spec)
     assert numbers(control.store) == {
         "parse": 1,
@@ -159,3 +159,34 @@ def test_accounts_number_versions_and_replay_within_their_rights(
         with pytest.raises(Denied, match="may not read the inputs"):
             replay("replay_hidden")
         assert [len(replay("replay_operator")) for _ in range(2)] == [1, 0]
+
+
+def selected_versions(control: Control, ran_by: str) -> list[int]:
+    return control.store.traffic.calls.versions(selecting(control, CallFilter(), ran_by=ran_by))
+
+
+@pytest.mark.slow
+def test_a_version_selects_the_calls_of_its_code(control: Control) -> None:
+    parse, store = shop().processors
+    rows, tick = parse.sockets
+    limited = (rows, replace(tick, timeout=9.0))
+    releases = [
+        (parse, ""),
+        (replace(parse, timeout=1.0), "parse"),  # the faulty code
+        (replace(parse, timeout=1.0, sockets=limited), ""),
+        (replace(parse, timeout=2.0), ""),
+        (replace(parse, timeout=3.0), "parse"),  # its repair
+        (replace(parse, timeout=3.0, env={"RATE": "2"}), ""),
+    ]
+    for number, (release, edited) in enumerate(releases, 1):
+        apply(control, shop(processors=(release, store)), edited)
+        assert numbers(control.store)["parse"] == number
+        control.store.traffic.recorder.commit([Finished(call=call(str(number), version=number))])
+    bystander = call("other", socket="store.save", version=3)
+    control.store.traffic.recorder.commit([Finished(call=bystander)])
+
+    assert selected_versions(control, "shop/parse@1") == [1]
+    assert selected_versions(control, "shop/parse@3") == [2, 3, 4]
+    assert selected_versions(control, "shop/parse@5") == [5]
+    found, _ = control.store.traffic.calls.page(selecting(control, CallFilter(), ran_by="shop@2"))
+    assert sorted(one.id for one in found) == ["2", "3", "4"]

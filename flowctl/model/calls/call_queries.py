@@ -24,6 +24,8 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     """The version of the processor that ran them; 0 for any."""
     ran_by: tuple[tuple[str, str], ...] = ()
     """Networks and processors, of which one ran them; they replace `network`."""
+    same_code: tuple[tuple[str, str, int], ...] = ()
+    """Networks and processors of `ran_by`, with further versions that had the code of `version`."""
     tags: tuple[str, ...] = ()
     """A `Selector` for their runs."""
     status: tuple[CallStatus, ...] = ()
@@ -55,6 +57,11 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     offset: int = 0
     most: int | None = None
     """Maximum of the total count; None counts all, which may take long."""
+
+    def versions_of(self, network: str, processor: str) -> set[int]:
+        """Return the selected versions of a processor."""
+        further = (row[2] for row in self.same_code if row[:2] == (network, processor))
+        return {self.version, *further}
 
 
 SORTED_AT_ONCE = ("received_at",)

@@ -12,10 +12,11 @@ Path = tuple[int, ...]
 Position = tuple[CallId, Path]
 """A canvas, and the path of a node in it."""
 
+KEEP_MARK = "?"
 CAUGHT_MARK = "+"
 HANDLER_MARK = "^"
 DEADLINE_MARK = "@"
-_MARKS = f"?!{CAUGHT_MARK}{HANDLER_MARK}*{DEADLINE_MARK}"
+_MARKS = f"{KEEP_MARK}!{CAUGHT_MARK}{HANDLER_MARK}*{DEADLINE_MARK}"
 """The marks in the text of a pointer, in the order of its flags."""
 MARKS_AFTER_CAUGHT = _MARKS.partition(CAUGHT_MARK)[2]
 _CACHED_POSITIONS = 1024

@@ -5,7 +5,7 @@ from datetime import datetime
 from typing import Any
 
 import msgspec
-from msgspec import Struct, structs
+from msgspec import UNSET, Struct, UnsetType, structs
 
 from flowctl.model.addresses import QueueName
 from flowctl.model.networks.commit import Checkout
@@ -60,6 +60,8 @@ class Difference(Struct, frozen=True, kw_only=True):
     after: Any = None
     formerly: str = ""
     """For a processor that was renamed together with other changes: its former name."""
+    is_edited: bool | UnsetType = UNSET
+    """Whether the files of a processor were edited; only if they are, or are not stored."""
 
 
 def reversed_differences(changed: Iterable[Difference]) -> tuple[Difference, ...]:

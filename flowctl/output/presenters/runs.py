@@ -26,7 +26,9 @@ def run_filter(selection: Selection) -> RunFilter:
         InvalidInput: a status or a wait is unknown.
     """
     calls = selection.calls
-    within = CallFilter(tags=calls.tags, version=calls.version, ran_by=calls.ran_by)
+    within = CallFilter(
+        tags=calls.tags, version=calls.version, ran_by=calls.ran_by, same_code=calls.same_code
+    )
     return RunFilter(
         statuses=parse_statuses(selection.run_statuses),
         waits=parse_waits(selection.run_waits),

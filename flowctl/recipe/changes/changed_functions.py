@@ -32,6 +32,10 @@ _OF_SOCKET = {
     "timeout": "limits",
 }
 """The fields on which the outcome of a call depends, with what reports call them."""
+CODE_OF_PROCESSOR = (*(key for key, part in _OF_PROCESSOR.items() if part != "limits"), "canvas")
+CODE_OF_SOCKET = tuple(key for key, part in _OF_SOCKET.items() if part != "limits")
+"""The fields that decide what a function computes."""
+IN_PLACE = (SourceKind.PATH, SourceKind.COMMAND)
 
 
 def has_functions(processor: ProcessorSpec) -> bool:
@@ -41,7 +45,7 @@ def has_functions(processor: ProcessorSpec) -> bool:
 
 def runs_in_place(processor: ProcessorSpec) -> bool:
     """Return whether its code is in files of the hosts, of which no version is stored."""
-    return processor.source.kind in (SourceKind.PATH, SourceKind.COMMAND)
+    return processor.source.kind in IN_PLACE
 
 
 def socket_of(processor: ProcessorSpec | None, name: str) -> SocketSpec | None:

@@ -8,7 +8,7 @@ their processor, so a change of a socket appears twice: as a change of the socke
 from collections.abc import Iterable, Mapping
 from typing import Any, Literal
 
-from msgspec import Struct, structs
+from msgspec import UNSET, Struct, structs
 
 from flowctl.base import decoding
 from flowctl.errors import Conflict
@@ -27,6 +27,7 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.states import Desired
+from flowctl.recipe.changes.changed_functions import runs_in_place
 
 Spec = NetworkSpec | ProcessorSpec | SocketSpec | PlugSpec | AgentSpec | DeploymentSpec
 Action = Literal["add", "update", "remove"]
@@ -183,6 +184,12 @@ def differences(
         if change.edited and isinstance(change.after, ProcessorSpec) and not change.after.original
     }
 
+    in_place = {
+        (change.kind, change.name)
+        for change in parts
+        if change.before and isinstance(change.after, ProcessorSpec) and runs_in_place(change.after)
+    }
+
     sides: dict[_Key, tuple[Any, Any]] = {
         (change.kind, change.name): (
             _without_sockets(change.before),
@@ -204,6 +211,7 @@ def differences(
             before=sides[key][0],
             after=sides[key][1],
             formerly=formerly.get(key, ""),
+            is_edited=(key in edited) if key in edited or key in in_place else UNSET,
         )
         for key in _in_order(sides)
         if sides[key][0] != sides[key][1] or key in formerly or key in edited

@@ -32,7 +32,7 @@ lazy from flowctl.services.sources import code_changes
 _ROWS = 500
 _CONTENT = ("snapshot", "commit", "code")
 """The keys of a source that identify its code."""
-_PlainObjects = dict[tuple[str, str], Any]
+PlainObjects = dict[tuple[str, str], Any]
 """The objects of a network as plain values, by kind and name; None for one that is absent."""
 _KINDS = {"network": "network", "net": "network", "processor": "processor", "proc": "processor"}
 
@@ -209,14 +209,14 @@ def with_sources_of(control: Control, recipe: NetworkSpec) -> Iterator[tuple[Ent
     }
 
     rollouts = _rollouts(control, network)
-    objects = _plain_objects(present)
+    objects = plain_objects(present)
     for entry in (entry for page in pages(control, network) for entry in page):
         sources = ((objects[key]["source"], required[key]) for key in required if objects.get(key))
         is_same = any(all(old.get(key, "") == new[key] for key in _CONTENT) for old, new in sources)
         former = _decode(network, present, objects) if is_same else None
         if former := _with_deferred(former, entry, rollouts):
             yield entry, former
-        _take_back(objects, entry)
+        take_back(objects, entry)
 
 
 def spec_at(control: Control, network: str, moment: datetime) -> tuple[NetworkSpec | None, int]:
@@ -331,26 +331,26 @@ def _without(
 
     The newest change comes first.
     """
-    objects = _plain_objects(present)
+    objects = plain_objects(present)
     for entry in later:
-        _take_back(objects, entry)
+        take_back(objects, entry)
     return _decode(network, present, objects)
 
 
-def _plain_objects(network: NetworkSpec | None) -> _PlainObjects:
+def plain_objects(network: NetworkSpec | None) -> PlainObjects:
+    """Return the objects of a network, or none."""
     parts = differences(diff(None, network)) if network else ()
     return {_key(difference): msgspec.to_builtins(difference.after) for difference in parts}
 
 
-def _take_back(objects: _PlainObjects, entry: Entry) -> None:
+def take_back(objects: PlainObjects, entry: Entry) -> None:
+    """Give objects the state that they had before a change."""
     for difference in entry.differences:
         if difference.kind in RECIPE_KINDS:
             objects[_key(difference)] = _former(objects.get(_key(difference)), difference)
 
 
-def _decode(
-    network: str, present: NetworkSpec | None, objects: _PlainObjects
-) -> NetworkSpec | None:
+def _decode(network: str, present: NetworkSpec | None, objects: PlainObjects) -> NetworkSpec | None:
     """Return the network of these objects, with its present name if it was renamed."""
     removals = [
         Difference(kind=kind, name=name, before=value)

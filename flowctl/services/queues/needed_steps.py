@@ -11,7 +11,7 @@ from flowctl.model.addresses import QueueName, socket_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Canvas, Step, nodes
-from flowctl.model.calls.messages import REJECTED
+from flowctl.model.calls.messages import DEADLINE, REJECTED
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 
@@ -61,8 +61,9 @@ def _canvases_naming(
 def continuing(control: Control, canvases: Sequence[Canvas]) -> list[Canvas]:
     """Return those of the canvases whose steps may still run."""
     by_id = {canvas.id: canvas for canvas in canvases}
-    roots = control.store.traffic.calls.find(list(by_id))
-    return [by_id[root.id] for root in roots if _may_continue(root)]
+    roots = [root for root in control.store.traffic.calls.find(list(by_id)) if _awaits_steps(root)]
+    open_ids = control.store.traffic.open_runs.among({root.run_id for root in roots})
+    return [by_id[root.id] for root in roots if root.run_id in open_ids]
 
 
 def queues_of(canvas: Canvas) -> set[QueueName]:
@@ -71,8 +72,8 @@ def queues_of(canvas: Canvas) -> set[QueueName]:
     return {canvas.exit, *map(canvas.queue_of, steps)}
 
 
-def _may_continue(root: Call) -> bool:
-    """Return whether a canvas waits, or has a failure that a retry can repair."""
+def _awaits_steps(root: Call) -> bool:
+    """Return whether a canvas waits, or has failed without a deadline or a decision."""
     if root.status is CallStatus.FAILED and root.failure:
-        return root.failure.reason not in (REJECTED, BY_USER.type)
+        return root.failure.reason not in (REJECTED, BY_USER.type, DEADLINE)
     return root.status is CallStatus.WAITING

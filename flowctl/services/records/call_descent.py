@@ -2,7 +2,7 @@
 
 A tag belongs to a run, but one call has received the tag. If a task sends a call for each order,
 one run has the tags of all orders. The call that received `order=12` belongs to that order, and so
-do its descendants. `planning/tagged_calls.py` has the rules, and `planning/passed_tags.py` those
+do its descendants. `planning/descent.py` has the rules, and `planning/passed_tags.py` those
 for the later steps of a pipeline.
 """
 
@@ -19,24 +19,22 @@ from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 lazy from flowctl.planning import passed_tags, tagged_calls
+lazy from flowctl.planning.descent import OF_TAGS, Descent, Wiring
 lazy from flowctl.services.networks import renamed_queues
 
 
-def links(control: Control, run_calls: Sequence[Call]) -> list[tagged_calls.Link]:
-    """Return the `tagged_calls.descent` of the calls of a run."""
+def of_calls(control: Control, run_calls: Sequence[Call]) -> Descent:
+    """Return how the calls of a run follow from each other, also those under former names."""
     values = [call.id for call in run_calls if call.status is CallStatus.JOINED]
     joined = dict(control.store.traffic.joins.links(values, JOINED_BY)) if values else {}
-    return tagged_calls.descent(run_calls, joined, _gathering_calls(control, run_calls))
 
-
-def _gathering_calls(control: Control, run_calls: Sequence[Call]) -> dict[str, str]:
-    """Return the `tagged_calls.gathering_calls`, also among calls recorded under former names."""
     names = renamed_queues.present_sockets(control, run_calls)
     networks = sorted({network for network, _ in names.values()})
     plugs = (plug for network in networks for plug in control.store.flows.plugs(network))
     generators = {plug.name: plug.spec.gather for plug in plugs if plug.spec.gather}
+
     present = [structs.replace(call, socket=names[call.id][1]) for call in run_calls]
-    return tagged_calls.gathering_calls(present, generators)
+    return Descent(present, Wiring(joined, generators))
 
 
 def find_tagged(
@@ -50,7 +48,7 @@ def find_tagged(
     Returns None if that is not recorded.
     """
     traffic = control.store.traffic
-    successors = tagged_calls.later_calls(links(control, traced))
+    descent = of_calls(control, traced)
     recorded = {call.id for call in traced}
     by_term = []
     for term, with_key in keyed_calls.items():
@@ -61,7 +59,7 @@ def find_tagged(
         # A function gives its tag to the first ID of a key, which may have been used again.
         latest = traffic.keys.present(traced[0].network, ids).values() if traced else ids
         receiving = ({*ids} & {*latest}) | ({*ids, *latest} & recorded)
-        by_term.append(tagged_calls.reachable({*receiving, *with_key}, successors))
+        by_term.append(descent.followers({*receiving, *with_key}, OF_TAGS))
     return frozenset(set.intersection(*by_term))
 
 
@@ -91,17 +89,17 @@ def _tags_by_replay(
     receivers = control.store.tags.receivers(source)
     for tag, call_id in receivers:
         received[call_id or source].add(tag)
-    earlier: Mapping[str, Sequence[str]] = {}
+    descent = Descent(())
     if received.keys() - {source}:
         run_calls = control.store.traffic.calls.run(source)
-        earlier = tagged_calls.earlier_calls(links(control, run_calls))
+        descent = of_calls(control, run_calls)
         for tag, step in passed_tags.certain(passed_tags.passed(run_calls, receivers)):
             received[step].add(tag)
 
     of_others = {} if tagged_calls.has_several_values(receivers) else dict(receivers)
     inherited = {}
     for run_id, call in replayed.items():
-        ancestors = tagged_calls.reachable([call.id, source], earlier)
+        ancestors = descent.ancestors([call.id, source], OF_TAGS)
         inherited[run_id] = of_others | {tag: run_id for id_ in ancestors for tag in received[id_]}
     return inherited
 
@@ -121,9 +119,8 @@ def other_tags(control: Control, selector: Selector, selected: Sequence[Call]) -
         if not tagged_calls.other_tags({tag for tag, _ in receivers}, selector):
             continue
 
-        descent = links(control, control.store.traffic.calls.run(run_id))
-        related = tagged_calls.reachable(ids, tagged_calls.earlier_calls(descent))
-        related |= tagged_calls.reachable(ids, tagged_calls.later_calls(descent))
+        descent = of_calls(control, control.store.traffic.calls.run(run_id))
+        related = descent.followers(ids, OF_TAGS).union(descent.ancestors(ids, OF_TAGS))
         tags = {
             tag
             for tag, call_id in receivers

@@ -12,7 +12,7 @@ from flowctl.model.calls.canvas import Pipeline, name_of, node_id
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.tags import MOST_SHOWN, Tag
 from flowctl.services.control import Control
-lazy from flowctl.planning import tagged_calls
+lazy from flowctl.planning.descent import OF_TAGS
 lazy from flowctl.services.records import call_descent, tags
 
 _MOST_ANCESTORS = 50
@@ -67,18 +67,21 @@ def _earlier_calls(
         calls |= {call.id: call for call in level}
         if not (unread := {call.parent for call in level if call.parent} - calls.keys()):
             break
-    links = [*_chain_links(calls), *call_descent.links(control, list(calls.values()))]
-    return tagged_calls.earlier_calls(links)
+
+    descent = call_descent.of_calls(control, list(calls.values()))
+    return {
+        id_: [*_earlier_steps(call, calls), *descent.sources(id_, OF_TAGS)]
+        for id_, call in calls.items()
+    }
 
 
-def _chain_links(calls: Mapping[str, Call]) -> Iterator[tagged_calls.Link]:
-    """Yield the earlier steps of each step of a chain, the nearest first."""
-    for call in calls.values():
-        parent = calls.get(call.parent)
-        if parent and parent.socket == _CHAIN and (pointer := read_pointer(call.canvas)):
-            *chain, position = pointer.path
-            for index in reversed(range(position)[-_MOST_ANCESTORS:]):
-                yield node_id(pointer.canvas, (*chain, index)), call.id
+def _earlier_steps(call: Call, calls: Mapping[str, Call]) -> Iterator[str]:
+    """Yield the steps before a step of a chain, the nearest first; their records are not read."""
+    parent = calls.get(call.parent)
+    if parent and parent.socket == _CHAIN and (pointer := read_pointer(call.canvas)):
+        *chain, position = pointer.path
+        for index in reversed(range(position)[-_MOST_ANCESTORS:]):
+            yield node_id(pointer.canvas, (*chain, index))
 
 
 def _nearest_first(call_id: str, earlier: Mapping[str, Sequence[str]]) -> list[str]:

@@ -8,12 +8,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence, Set
 from typing import NamedTuple
 
-from flowctl.model.addresses import address_of, has_socket, processor_of
+from flowctl.model.addresses import address_of, has_socket
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import JOINED_BY
 from flowctl.model.calls.replay_plans import JoinValue, Reached
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.planning.lineage import Lineage
+from flowctl.planning.descent import CAUSED, Descent, Wiring, keyless_processors
 from flowctl.planning.replay_joins import Lack, join_sockets
 from flowctl.services.control import Control
 lazy from flowctl.services.networks import renamed_queues
@@ -24,7 +24,8 @@ _RUNS_PER_BATCH = 200
 class RunBatch(NamedTuple):
     """All recorded calls of some runs."""
 
-    lineage: Lineage
+    calls: dict[str, Call]
+    descent: Descent
     selected: list[Call]
     """The calls in these runs that the replay selects."""
     origins: dict[str, str]
@@ -35,13 +36,17 @@ def read_runs(control: Control, selected: Sequence[Call]) -> Iterator[RunBatch]:
     """Yield the runs of the selected calls in batches."""
     selected_ids = {call.id for call in selected}
     run_ids = list(dict.fromkeys(call.run_id for call in selected))
+    keyless = keyless_processors(control.store.flows.processors())
+
     for begin in range(0, len(run_ids), _RUNS_PER_BATCH):
-        lineage = _read_lineage(control, run_ids[begin : begin + _RUNS_PER_BATCH])
-        in_batch = [call for call in lineage.calls.values() if call.id in selected_ids]
-        yield RunBatch(lineage, in_batch, lineage.origins(in_batch))
+        calls, joined = _read_calls(control, run_ids[begin : begin + _RUNS_PER_BATCH])
+        descent = Descent(calls, Wiring(joined, keyless=keyless))
+        in_batch = [call for call in calls if call.id in selected_ids]
+        origins = descent.origins((call.id for call in in_batch), CAUSED)
+        yield RunBatch({call.id: call for call in calls}, descent, in_batch, origins)
 
 
-def _read_lineage(control: Control, run_ids: Sequence[str]) -> Lineage:
+def _read_calls(control: Control, run_ids: Sequence[str]) -> tuple[list[Call], dict[str, str]]:
     """Read runs, and the runs in which their values continue after a join by a field."""
     traffic = control.store.traffic
     calls: list[Call] = []
@@ -55,13 +60,27 @@ def _read_lineage(control: Control, run_ids: Sequence[str]) -> Lineage:
         links |= new_links
         run_ids = sorted(traffic.calls.runs_of(list(new_links.values())) - known_runs)
         known_runs.update(run_ids)
-    return Lineage(calls, links)
+    return calls, links
+
+
+def _arrivals(batch: RunBatch) -> Iterator[tuple[Call, dict[str, list[Call]]]]:
+    """Yield one call of each run and socket, and all of them by their sender's origin, or ""."""
+    senders = {str(call.id): str(call.id) for call in batch.selected} | batch.origins
+    at_socket = defaultdict[tuple[str, str, str], list[Call]](list)
+    for call in batch.calls.values():
+        at_socket[call.run_id, call.network, call.socket].append(call)
+
+    for calls in at_socket.values():
+        by_origin: dict[str, list[Call]] = defaultdict(list)
+        for call in calls:
+            by_origin[senders.get(call.parent, "")].append(call)
+        yield calls[0], by_origin
 
 
 class Followers:
     """Counts the calls that followed from the selected calls."""
 
-    def __init__(self, control: Control) -> None:
+    def __init__(self) -> None:
         self.by_socket: dict[str, Reached] = defaultdict(Reached)
         self.keyed: dict[str, str] = {}
         """The `RunBatch.origins` of the calls that a function sent with a key."""
@@ -69,22 +88,15 @@ class Followers:
         """The `RunBatch.origins` of the other calls, if they have not ended."""
         self._counted_calls: set[str] = set()
         self._counted_runs: dict[str, set[str]] = defaultdict(set)
-        # The calls of canvases and applications have derived IDs, which only look like keys.
-        self._processors_without_keys = {
-            (processor.network, processor.name)
-            for processor in control.store.flows.processors()
-            if processor.spec.canvas or processor.spec.source.application
-        }
 
     def add(self, batch: RunBatch) -> None:
         """Count the calls of a batch that no earlier batch had."""
-        for call in batch.lineage.calls.values():
+        for call in batch.calls.values():
             is_follower = call.id in batch.origins and has_socket(call.socket)
             if not is_follower or call.id in self._counted_calls:
                 continue
             self._count(call)
-            processor = call.network, processor_of(call.socket)
-            if processor not in self._processors_without_keys and batch.lineage.has_key(call):
+            if batch.descent.has_key(call.id):
                 self.keyed[call.id] = batch.origins[call.id]
             elif call.status not in TERMINAL:
                 self.unfinished[call.id] = batch.origins[call.id]
@@ -117,7 +129,7 @@ class JoinEffects:
         """Find the effects on the joins in the runs of a batch."""
         if not self._join_sockets:
             return
-        arrivals = list(batch.lineage.arrivals(batch.selected, batch.origins))
+        arrivals = list(_arrivals(batch))
         sockets = renamed_queues.present_sockets(self._control, [call for call, _ in arrivals])
         for call, calls_by_origin in arrivals:
             if join := self._join_sockets.get(sockets[call.id]):

@@ -20,6 +20,7 @@ from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.replay_plans import ReplayPlan, Skip, repeat_id
 from flowctl.model.networks.flow import Processor, Track
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.planning.descent import CAUSED, Link
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.repairs.replay_effects import Followers, JoinEffects, RunBatch, read_runs
@@ -56,8 +57,8 @@ def plan(control: Control, call_filter: CallFilter) -> ReplayPlan:
         if (processor.network, processor.name) in call_filter.ran_by
     ]
     # Calls that an earlier plan has sent are faulty themselves only if a replaced version ran them.
-    is_replaced = bool(call_filter.version) and not _still_running(processors, call_filter.version)
-    followers = Followers(control)
+    is_replaced = bool(call_filter.version) and not _still_running(processors, call_filter)
+    followers = Followers()
     joins = JoinEffects(control)
     redundant = _RedundantCalls(control, repeats_own_calls=is_replaced)
     for batch in read_runs(control, selected):
@@ -79,7 +80,7 @@ def plan(control: Control, call_filter: CallFilter) -> ReplayPlan:
     as_new_runs = {call.id for call in planned.calls if call.status is not CallStatus.FAILED}
     planned.join_values, planned.joins = joins.of_replays(as_new_runs)
     planned.warnings = [
-        *_version_warnings(processors, call_filter.version, planned, redundant.has_own_calls),
+        *_version_warnings(processors, call_filter, planned, redundant.has_own_calls),
         *filter(None, [handled_failures.retry_warning(control, planned.calls)]),
         *_follower_warnings(followers, planned.calls),
         *_tag_warnings(control, call_filter, planned.calls),
@@ -97,7 +98,7 @@ def plan_named(control: Control, named: Sequence[Call], edited: Payload | None) 
     for call in named:
         replays.prepare_replay(control, call, edited)
 
-    followers = Followers(control)
+    followers = Followers()
     for batch in read_runs(control, named):
         followers.add(batch)
 
@@ -135,9 +136,13 @@ def _count_runs(calls: Iterable[Call]) -> int:
     return len({call.run_id for call in calls})
 
 
-def _still_running(processors: Sequence[Processor], version: int) -> list[str]:
-    """Return the names of the processors that still have this version."""
-    return [processor.name for processor in processors if processor.network_version == version]
+def _still_running(processors: Sequence[Processor], call_filter: CallFilter) -> list[str]:
+    """Return the names of the processors that still have the code of the version."""
+    return [
+        processor.name
+        for processor in processors
+        if processor.network_version in call_filter.versions_of(processor.network, processor.name)
+    ]
 
 
 class _RedundantCalls:
@@ -158,17 +163,18 @@ class _RedundantCalls:
         """Whether a call was skipped because an earlier plan has sent it."""
 
     def add(self, batch: RunBatch) -> None:
-        repairs = self._control.store.traffic.settlements.of_calls(batch.lineage.calls)
+        repairs = self._control.store.traffic.settlements.of_calls(batch.calls)
         for row in repairs:
             if row.kind is Repair.REPLAYED and row.call_id in batch.origins:
                 self._senders[row.successor] = batch.origins[row.call_id]
 
         repeated = self._find_repeated(batch, repairs)
-        followers_of_repeated = batch.lineage.origins(repeated)
+        followers_of_repeated = batch.descent.origins((call.id for call in repeated), CAUSED)
         done_ids = {call.id for call in repeated} | followers_of_repeated.keys()
 
         for call in batch.selected:
-            is_finished_step = batch.lineage.pattern_of(call) and call.status is CallStatus.FINISHED
+            is_step = bool(batch.descent.sources(call.id, {Link.STEP}))
+            is_finished_step = is_step and call.status is CallStatus.FINISHED
             if call.id in done_ids:
                 self.skips[call.id] = Skip.REPEATED
             elif call.id in batch.origins:
@@ -184,7 +190,7 @@ class _RedundantCalls:
 
     def _find_repeated(self, batch: RunBatch, repairs: Sequence[Settlement]) -> list[Call]:
         """Return the calls of a batch whose work was repeated, by a plan or by ID."""
-        calls = batch.lineage.calls
+        calls = batch.calls
         repeated_ids = {row.call_id for row in repairs if row.has_new_call}
         if not self._repeats_own_calls:
             retried_by_plan = repeat_events.retried_by_plan(self._control, list(calls))
@@ -246,10 +252,13 @@ def _without_input(control: Control, calls: Sequence[Call]) -> list[Call]:
 
 
 def _version_warnings(
-    processors: Sequence[Processor], version: int, planned: ReplayPlan, has_own_calls: bool
+    processors: Sequence[Processor],
+    call_filter: CallFilter,
+    planned: ReplayPlan,
+    has_own_calls: bool,
 ) -> Iterator[str]:
-    if names := _still_running(processors, version):
-        present = f"version @{version} is still the present one of {first_of(names)}"
+    if names := _still_running(processors, call_filter):
+        present = f"version @{call_filter.version} is still the present one of {first_of(names)}"
         if planned.calls:
             yield f"{present}, and would run the calls again"
         if has_own_calls:

@@ -12,6 +12,7 @@ from flowctl.model.calls.canvas import Canvas, node_id, positioned_steps
 from flowctl.model.calls.tags import Selector, Tag
 from flowctl.services.control import Control
 lazy from flowctl.planning import passed_tags, tagged_calls
+lazy from flowctl.planning.descent import OF_TAGS
 lazy from flowctl.services.records import call_descent
 lazy from flowctl.services.runs import queued_item_tags, sibling_steps
 
@@ -40,8 +41,7 @@ def find(
 
     selector = tuple(keyed_calls)
     other_receivers = tagged_calls.other_receivers(receivers, selector)
-    successors = tagged_calls.later_calls(call_descent.links(control, traced))
-    of_others = tagged_calls.reachable(other_receivers, successors)
+    of_others = call_descent.of_calls(control, traced).followers(other_receivers, OF_TAGS)
     unfinished = layout.unfinished() | {call.id for call in traced if tagged_calls.may_run(call)}
     with_result = added_by((one.tag, one.step) for one in passed if one.gets_result)
     own = added_by(passed_tags.certain(passed)) | (with_result & unfinished) - of_others

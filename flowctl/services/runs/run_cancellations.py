@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from flowctl.errors import Denied, FlowError, NotFound, Refused, Unavailable
 from flowctl.model.calls.call_queries import Cancelled
-from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId
 from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.control import Control
@@ -60,8 +60,7 @@ def request_open_run(control: Control, name: str) -> Cancelled:
     control.refuse_caller()
     with suppress(NotFound):  # its first message may be queued
         state = run_states.read(control, name)
-        is_done = state.status in _DONE
-        if is_done and not tagged_calls.may_continue(state, calls.run(control, state.id)):
+        if state.status in _DONE and not _needs_cancellation(control, state):
             return Cancelled(run_id=state.id, calls=0, values=0, canvases=0, was_done=True)
     requested = cancellations.request_run(control, name)
     return replace(requested, only_in=cancellations.check_reach(control, "run", requested.run_id))
@@ -102,6 +101,11 @@ def _try_request(control: Control, name: str) -> Cancelled | FlowError:
         raise
     except FlowError as error:
         return error
+
+
+def _needs_cancellation(control: Control, state: RunState) -> bool:
+    is_open = bool(control.store.traffic.open_runs.among([state.id], {state.id: state}))
+    return tagged_calls.needs_cancellation(state, calls.run(control, state.id), is_open=is_open)
 
 
 def is_unknown(control: Control, id_: str) -> bool:

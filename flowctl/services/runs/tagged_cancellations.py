@@ -330,11 +330,12 @@ def _without_ended(control: Control, run_ids: Sequence[RunId]) -> dict[RunId, li
     """Return the calls of the runs that are open or continue in another, in a few queries."""
     traffic = control.store.traffic
     states = traffic.runs.states(run_ids)
+    open_ids = traffic.open_runs.among(run_ids, states)
     by_run = tagged_calls.by_run(traffic.calls.of_runs(run_ids))
     return {
         id_: by_run[id_]
         for id_ in run_ids
-        if tagged_calls.may_continue(states.get(id_), by_run[id_])
+        if tagged_calls.needs_cancellation(states.get(id_), by_run[id_], is_open=id_ in open_ids)
         or any(call.status is CallStatus.JOINED for call in by_run[id_])
     }
 
@@ -399,8 +400,11 @@ def _open_runs_from(
     for call in traced:
         runs.setdefault(call.run_id, []).append(call)
     states = control.store.traffic.runs.states(runs)
+    open_ids = control.store.traffic.open_runs.among(runs, states)
     open_calls = {
-        id_: own for id_, own in runs.items() if tagged_calls.may_continue(states.get(id_), own)
+        id_: own
+        for id_, own in runs.items()
+        if tagged_calls.needs_cancellation(states.get(id_), own, is_open=id_ in open_ids)
     }
     if not open_calls:
         return []

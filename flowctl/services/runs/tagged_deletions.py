@@ -30,6 +30,7 @@ from flowctl.portable.tasks.runs import DeletedCalls
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 lazy from flowctl.planning import passed_tags, tagged_calls
+lazy from flowctl.planning.descent import OF_TAGS
 lazy from flowctl.services import change_log
 lazy from flowctl.services.networks import renamed_queues
 lazy from flowctl.services.queues import backlog, stored_calls
@@ -203,10 +204,10 @@ def _own_calls(
     if run_id in tagged and not others:
         return list(run_calls)
 
-    later = tagged_calls.later_calls(call_descent.links(control, run_calls))
-    of_others = tagged_calls.reachable(tagged_calls.other_receivers(receivers, selector), later)
+    descent = call_descent.of_calls(control, run_calls)
+    of_others = descent.followers(tagged_calls.other_receivers(receivers, selector), OF_TAGS)
     handlers = related_calls.handlers_of(run_calls, tagged - of_others)
-    own = (tagged | tagged_calls.reachable(handlers, later)) - of_others
+    own = (tagged | descent.followers(handlers, OF_TAGS)) - of_others
 
     # The call of a sent composition has no tag, but has the arguments of its steps.
     if own and not others and all(call.id in own for call in run_calls if has_socket(call.socket)):

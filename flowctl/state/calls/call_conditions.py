@@ -5,9 +5,10 @@ Listings of failures omit the calls that only repeat the failure of a step of th
 `call_id`.
 """
 
+from collections import defaultdict
 from typing import Any
 
-from peewee import SQL, Case, fn
+from peewee import SQL, Case
 
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.call_queries import CallFilter
@@ -22,12 +23,13 @@ from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
     IS_UNRUN,
     CallRow,
-    SettlementRow,
 )
+from flowctl.state.db.unsettled_calls import is_repeated
 from flowctl.state.networks.name_changes import calls_under_all_names
 from flowctl.state.records.tags import calls_tagged
 lazy from flowctl.state.calls import former_records
 
+_ADDRESS = CallRow.network.concat("/").concat(CallRow.processor)
 _COUNTS_ELSEWHERE = SQL(FAILS_WITH_STEP) | has_caught_failure()
 """The call has failed, but its step or its composition decides whether the run has."""
 HAS_OWN_FAILURE = SQL("status = 'failed'") & ~_COUNTS_ELSEWHERE
@@ -60,7 +62,7 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
     if call_filter.text:
         where.append(_mentions(call_filter.text))
     if call_filter.is_unretried:
-        where.append(~_is_retried())
+        where.append(~is_repeated())
     if call_filter.is_left_behind:
         # The composition of a step fails or stays open, which shows already.
         where += [SQL(IS_UNRUN), CallRow.error.startswith(f"{REMOVED}:"), CallRow.canvas == ""]
@@ -135,24 +137,24 @@ def _own_work(call_filter: CallFilter) -> list[Any]:
     return [~NEEDS_NO_ATTENTION if is_failed else former_records.NOT_RELAY]
 
 
-def _is_retried() -> Any:
-    """Return the condition that a new call of its run does the work of a call."""
-    row = SettlementRow
-    has_new_call = (row.successor != "") & (row.successor != row.call_id)
-    retries = row.select(SQL("1")).where(
-        row.call_id == CallRow.id, row.kind == "retried", has_new_call
-    )
-    return fn.EXISTS(retries)
-
-
 def _ran_by(call_filter: CallFilter) -> list[Any]:
     """Return the conditions for the version and the processors that ran a call."""
-    where = [CallRow.version == call_filter.version] if call_filter.version else []
+    where = [_has_version(call_filter)] if call_filter.version else []
     if names := call_filter.ran_by:
-        address = CallRow.network.concat("/").concat(CallRow.processor)
         where.append(CallRow.processor.in_(sorted({processor for _, processor in names})))
-        where.append(address.in_([address_of(*name) for name in names]))
+        where.append(_ADDRESS.in_([address_of(*name) for name in names]))
     return where
+
+
+def _has_version(call_filter: CallFilter) -> Any:
+    by_versions = defaultdict[tuple[int, ...], list[str]](list)
+    for name in sorted({row[:2] for row in call_filter.same_code}):
+        by_versions[tuple(sorted(call_filter.versions_of(*name)))].append(address_of(*name))
+
+    condition = CallRow.version == call_filter.version
+    for versions, addresses in by_versions.items():
+        condition |= CallRow.version.in_(list(versions)) & _ADDRESS.in_(addresses)
+    return condition
 
 
 def _statuses(statuses: tuple[CallStatus, ...]) -> list[Any]:

@@ -32,7 +32,7 @@ from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.rows import bump_revision, select
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks.call_ends import record_cancelled
-lazy from flowctl.state.calls import former_records, returning_steps
+lazy from flowctl.state.calls import former_records, returning_steps, stopped_steps
 
 ENDED_BY_BRANCH = Failure(
     type=BY_USER.type, message="another branch of its composition has failed or was cancelled"
@@ -79,6 +79,7 @@ class Closing:
         self._close_part(canvas, part, path)
         if not part and (outer := self._outer_step(canvas)):
             self._close_outwards(*outer)
+        stopped_steps.note_reasons(self._rows, canvas.tree, path, self._closed_parts)
         self._store_closed()
 
     def drop_step(self, canvas: LockedCanvas, path: Path) -> None:

@@ -32,13 +32,13 @@ from flowctl.state.calls.call_rows import FIRST, error_of, write_calls
 from flowctl.state.calls.canvas_failures import reports_of
 from flowctl.state.calls.canvas_rows import CanvasRows, close_patterns, patterns_of
 from flowctl.state.calls.kept_places import free_unless_needed
-from flowctl.state.calls.silent_failures import FINAL_MARK
 from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import encode
 from flowctl.state.db.rows import select, update, write_events
 from flowctl.state.db.tables import CounterRow, PlugRow, ProcessorRow, SocketRow
 from flowctl.state.db.traffic_tables import CallRow
+from flowctl.state.db.unsettled_calls import FINAL_MARK
 from flowctl.state.networks.call_ends import record_cancelled
 from flowctl.state.networks.collectors import read_collectors
 lazy from flowctl.planning import composition_ends

@@ -31,6 +31,7 @@ from flowctl.state.calls.canvas_rows import (
 )
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasSlotRow
 from flowctl.state.db.rows import delete, select
+lazy from flowctl.state.calls import stopped_steps
 
 _LAST_BRANCHES = 16
 """The branches at the end of a list that are searched for an open step."""
@@ -164,7 +165,11 @@ class FailedParts:
         dropped = (text for text, failure in rows if failure.reason in (BY_USER.type, DEADLINE))
         steps = (at(program, read_path(text) or ()) for text in dropped)
         sockets = sorted({step.socket for step in steps if isinstance(step, Step)})
-        return missed_deadline(deadline.at if isinstance(deadline, Deadline) else None, sockets)
+        if path is None or not isinstance(deadline, Deadline):
+            return missed_deadline(None, sockets)
+
+        reasons = stopped_steps.last_reasons(self._rows.database, self._tree, path)
+        return missed_deadline(deadline.at, sockets, reasons)
 
     def _tolerate(self, part: Path, owner: CallId) -> None:
         """Omit, keep or catch the failure of a part, unless its step may still be given a task."""

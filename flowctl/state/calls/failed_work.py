@@ -15,7 +15,8 @@ from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.state.calls.call_ancestry import Ancestry, Record
+from flowctl.planning.descent import Placed
+from flowctl.state.calls import call_ancestry
 from flowctl.state.calls.call_conditions import NEEDS_NO_ATTENTION
 from flowctl.state.calls.dropped import find_cancelled_scopes
 from flowctl.state.calls.reused_keys import next_id
@@ -118,11 +119,11 @@ class FailedWork:
 
     def _replays(self, work: Work) -> list[CallId]:
         """Return the first calls of the runs that do what this work has left undone."""
-        ancestry = Ancestry(self.database)
+        ancestry = call_ancestry.read(self.database, *_is_lost_in(work.run_id))
         lost = [
             record.id
-            for record in ancestry.read(*_is_lost_in(work.run_id))
-            if work.is_whole_run or ancestry.repeating(record)[-1] in work.calls
+            for record in ancestry.calls
+            if work.is_whole_run or not {*work.calls}.isdisjoint(ancestry.repeating(record.id))
         ]
         by_call = self.settlements.repeating_runs(dict.fromkeys(lost or work.calls, work.run_id))
         return sorted({CallId(run_id) for run_ids in by_call.values() for run_id in run_ids})
@@ -187,14 +188,17 @@ class FailedWork:
         if not work.is_whole_run:
             return Replaced(list(work.calls), [])
 
-        ancestry = Ancestry(self.database)
-        lost = ancestry.read(*_is_lost_in(work.run_id), CallRow.canvas == "")
-        keyed = {record.id: record.status for record in lost if ancestry.has_key(record)}
+        ancestry = call_ancestry.read(
+            self.database, *_is_lost_in(work.run_id), CallRow.canvas == ""
+        )
+        lost = ancestry.calls
+        keyed = {record.id: record.status for record in lost if ancestry.descent.has_key(record.id)}
         failed_keys = {send.calls[0] for send in self._unsuccessful_sends(work.run_id, keyed)}
 
-        def runs_again(record: Record) -> bool:
-            keys = filter(ancestry.has_key, ancestry.path(record))
-            return all(key.id in failed_keys for key in keys)
+        def runs_again(record: Placed) -> bool:
+            return failed_keys.issuperset(
+                filter(ancestry.descent.has_key, ancestry.path(record.id))
+            )
 
         repeated = list(filter(runs_again, lost))
         failures = [record.id for record in repeated if record.status is CallStatus.FAILED]
@@ -205,12 +209,12 @@ class FailedWork:
         """Yield a warning for each thing that the former run has done, and that is for once."""
         if not work.is_whole_run:
             return
-        ancestry = Ancestry(self.database)
-        finished = ancestry.read(
-            CallRow.run_id == work.run_id, CallRow.status == CallStatus.FINISHED
-        )
+        is_finished = CallRow.run_id == work.run_id, CallRow.status == CallStatus.FINISHED
+        ancestry = call_ancestry.read(self.database, *is_finished)
+        finished = ancestry.calls
+        has_key = ancestry.descent.has_key
 
-        if keyed := [record.id[:12] for record in finished if ancestry.has_key(record)]:
+        if keyed := [record.id[:12] for record in finished if has_key(record.id)]:
             yield (
                 f"the new run leaves out the calls with keys that have succeeded "
                 f"({first_of(keyed)}), and all that they have sent; failures of these stay open"
@@ -225,7 +229,7 @@ class FailedWork:
             record.socket
             for record in finished
             if (record.network, record.socket) in once
-            and not any(map(ancestry.has_key, ancestry.path(record)))
+            and not any(map(has_key, ancestry.path(record.id)))
         }:
             yield (
                 f"the new run calls {first_of(sorted(repeated))} again, which has `at_most_once` "
@@ -237,14 +241,14 @@ class FailedWork:
 
     def describe_used_events(self, run_id: RunId, call_id: CallId) -> str:
         """Return a warning if a repeat of a call would wait for events again; else nothing."""
-        ancestry = Ancestry(self.database)
         # Only the output tells a timeout from an event, and it is hidden from some accounts.
-        waits = ancestry.read(
+        ancestry = call_ancestry.read(
+            self.database,
             CallRow.run_id == run_id,
             CallRow.status == CallStatus.FINISHED,
             CallRow.socket.contains(f".{WAIT_PREFIX}"),
         )
-        if not waits:
+        if not (waits := ancestry.calls):
             return ""
 
         of_events = {
@@ -253,10 +257,10 @@ class FailedWork:
             if processor.spec.type is ProcessorType.EVENT
         }
         if not any(
-            step.id == call_id
+            step == call_id
             for wait in waits
             if (wait.network, processor_of(wait.socket)) in of_events
-            for step in ancestry.path(wait)
+            for step in ancestry.path(wait.id)
         ):
             return ""
 

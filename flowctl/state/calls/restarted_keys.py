@@ -16,7 +16,7 @@ from flowctl.errors import Refused
 from flowctl.model.calls.tags import Tag
 from flowctl.model.ids import CallId, RunId, alone
 from flowctl.planning.tagged_calls import has_several_values
-from flowctl.state.calls.call_ancestry import Ancestry
+from flowctl.state.calls import call_ancestry
 from flowctl.state.calls.call_rows import list_calls, lock_records
 from flowctl.state.calls.canvas_closing import Closing
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, LockedCanvas
@@ -147,15 +147,16 @@ class RestartedKeys(Repository):
         new_runs = {run_id: work for run_id, work in works.items() if run_id in starts}
         by_run = tags.receivers_in({work.run_id for work in new_runs.values()})
         passed = {id_: self._passed_tags(id_, receivers) for id_, receivers in by_run.items()}
-        ancestry = Ancestry(self.database)
+        ancestry = call_ancestry.read_ids(
+            self.database, [id_ for work in new_runs.values() for id_ in work.calls]
+        )
 
         for run_id, work in new_runs.items():
             receivers = by_run[work.run_id]
             takes_all = work.is_whole_run and not has_several_values(receivers)
             inherited = dict(receivers) if takes_all else {}
 
-            calls = ancestry.read_ids(work.calls)
-            own = {"", *work.calls, *(step.id for call in calls for step in ancestry.path(call))}
+            own = {"", *(id_ for call_id in work.calls for id_ in ancestry.path(call_id))}
             with_steps = [*receivers, *passed[work.run_id]]
             inherited |= {tag: run_id for tag, call_id in with_steps if call_id in own}
             tags.copy({work.run_id: {run_id: inherited}}, network, starts[run_id])

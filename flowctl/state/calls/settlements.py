@@ -17,12 +17,12 @@ from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.calls import Event
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.state.calls.call_ancestry import Ancestry
 from flowctl.state.db.bulk_sql import chunks, insert_new, look_up
 from flowctl.state.db.database import Repository, idempotent_writing, reading
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import among, select, write_events
 from flowctl.state.db.traffic_tables import SettlementRow
+lazy from flowctl.state.calls import call_ancestry
 
 _RECORD = 'SELECT id, network, run_id, status FROM "call" WHERE id = {0}'
 
@@ -126,9 +126,9 @@ class Settlements(Repository):
         if not (by_call := _new_runs(self.of_runs(set(calls.values())))):
             return {}
 
-        ancestry = Ancestry(self.database)
+        ancestry = call_ancestry.read_ids(self.database, calls)
         repeating: dict[str, Sequence[str]] = {id_: [run_id] for id_, run_id in calls.items()}
-        repeating |= {record.id: ancestry.repeating(record) for record in ancestry.read_ids(calls)}
+        repeating |= {record.id: ancestry.repeating(record.id) for record in ancestry.calls}
         return {
             id_: list(dict.fromkeys(run_ids))
             for id_, sources in repeating.items()

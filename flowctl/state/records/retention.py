@@ -42,6 +42,7 @@ from flowctl.state.db.traffic_tables import (
     TimerRow,
     TrashRow,
 )
+from flowctl.state.db.unsettled_calls import is_unsettled
 from flowctl.state.networks.journal import expired_changes
 lazy from flowctl.state.db import catalogue, table_life
 lazy from flowctl.state.networks import name_changes
@@ -158,6 +159,7 @@ def expired_calls(
     where += [~_has_needed_value(), ~_has_stored_message(), ~_is_needed_by_run(before)]
     where += [~_may_repeat_purged_key(), ~awaits_dropped_steps(), ~_has_successor_run()]
     where.append(CallRow.run_id.not_in(_runs_with_returning_steps(network, period)))
+    where.append(CallRow.run_id.not_in(_runs_with_unsettled_failures(network, period)))
     if letters.possible:
         where.append(CallRow.run_id.not_in(_runs_with_dead_letters(letters, network, period)))
     if letters.with_messages:
@@ -203,6 +205,13 @@ def _runs_with_dead_letters(letters: DeadLetterSockets, network: str, period: Pe
         has_letter | needs_state,
         *_is_in_runs_of(failed, network, period),
     )
+
+
+def _runs_with_unsettled_failures(network: str, period: Period | None) -> Any:
+    """Return the runs with a failure that has no dead letter, and that nobody has dealt with."""
+    failed = CallRow.alias("failed")
+    in_runs = _is_in_runs_of(failed, network, period)
+    return failed.select(failed.run_id).where(*is_unsettled(failed), *in_runs)
 
 
 def awaits_dropped_steps() -> Any:

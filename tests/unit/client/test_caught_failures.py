@@ -26,7 +26,7 @@ from flowctl.services.repairs import (
     unhandled_failures,
 )
 from flowctl.services.runs import found_runs, run_cancellations
-from flowctl.state.calls.silent_failures import _MAY_BE_SILENT
+from flowctl.state.db.unsettled_calls import MAY_BE_SILENT
 from flowctl.tui.core.targets import Target
 from flowctl.tui.views.calls import CHANGES
 
@@ -267,7 +267,7 @@ def test_a_final_failure_is_reported_once_and_ends_with_a_replay(
 
 def test_the_search_for_silent_failures_reads_only_their_index(flow: LocalFlow) -> None:
     flow.load(app)
-    query = f"SELECT id FROM call WHERE {_MAY_BE_SILENT} ORDER BY finished_at DESC LIMIT 1000"
+    query = f"SELECT id FROM call WHERE {MAY_BE_SILENT} ORDER BY finished_at DESC LIMIT 1000"
     plan = flow._control.store._database.execute(f"EXPLAIN QUERY PLAN {query}")
     assert "call_silent" in str(list(plan))
 
@@ -360,7 +360,9 @@ def test_without_a_deadline_each_poll_is_a_retry(flow: LocalFlow) -> None:
 
 
 def test_a_missed_deadline_names_its_time_and_the_stopped_steps(flow: LocalFlow) -> None:
-    with pytest.raises(CallFailed, match=r"deadline of 2m; it was stopped at tasks\.wait$"):
+    with pytest.raises(
+        CallFailed, match=r"deadline of 2m; it was stopped at tasks\.wait; last reason: Retry"
+    ):
         parallel(book.s("car"), wait.s()).options(deadline="2m").send().result()
 
 

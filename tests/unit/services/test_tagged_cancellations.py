@@ -13,7 +13,7 @@ from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import Tag
 from flowctl.model.ids import RunId, alone, new_id
 from flowctl.model.states import CallStatus
-from flowctl.planning import tagged_calls
+from flowctl.planning.descent import OF_TAGS, Descent, Wiring
 from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 from flowctl.services.repairs import removed_failures, replays, retrying
@@ -133,10 +133,9 @@ def test_a_gather_belongs_to_its_generator_and_not_to_its_last_value() -> None:
         stores.call("last", parent="split", socket="p.price"),
         stores.call("list", parent="last", plug="all", status=CallStatus.RUNNING),
     ]
-    gathering = tagged_calls.gathering_calls(calls, {"all": "p.orders"})
-    later = tagged_calls.later_calls(tagged_calls.descent(calls, {}, gathering))
-    assert tagged_calls.reachable(["last"], later) == {"last"}
-    assert "list" in tagged_calls.reachable(["split"], later)
+    descent = Descent(calls, Wiring(generators={"all": "p.orders"}))
+    assert descent.followers(["last"], OF_TAGS) == {"last"}
+    assert "list" in descent.followers(["split"], OF_TAGS)
 
 
 def test_a_run_whose_failed_call_could_be_retried_is_cancelled(me: Control) -> None:

@@ -22,6 +22,7 @@ from flowctl.model.addresses import (
     split_address,
     split_queue,
 )
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.charts import (
     BY_VERSION,
     CHARTS,
@@ -34,7 +35,7 @@ from flowctl.model.cluster.charts import (
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.summaries import QueueRow
 from flowctl.services.control import Control
-from flowctl.services.records.call_selectors import resolve_version
+from flowctl.services.records.call_selectors import selecting
 lazy from flowctl.services.cluster import fleet, processors
 lazy from flowctl.services.queues import queues
 
@@ -247,11 +248,10 @@ def _read(
         return read("network", names, (*_LEVELS[:3], "ready", "dead", "traffic"), since)
 
     if kind == "version":
-        number, ran_by = resolve_version(control, name)
-        version_samples = read(
-            "processor", [address_of(*place) for place in ran_by], [BY_VERSION], since
-        )
-        return [sample for sample in version_samples if sample.value == number]
+        selected = selecting(control, CallFilter(), ran_by=name)
+        versions = {str(address_of(*own)): selected.versions_of(*own) for own in selected.ran_by}
+        version_samples = read("processor", list(versions), [BY_VERSION], since)
+        return [sample for sample in version_samples if sample.value in versions[sample.object]]
 
     processor_samples = []
     metrics = ["ready", "held", "traffic"]
