@@ -68,7 +68,7 @@ def launcher(
     # does not see what is mounted below its volumes after its start.
     keeps_one = bool(identity.token) and not gpus and not spec.container.volumes
     # A container that was started ahead is used only if all of this is unchanged.
-    kind = (*gpus, repr(spec.container), *_identities(mounts.values()))
+    kind = (*gpus, identity.image, repr(spec.container), *python, *_identities(mounts.values()))
 
     def start() -> WaitingContainer:
         folder = scratch / f".container-{secrets.token_hex(4)}"

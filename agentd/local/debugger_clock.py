@@ -5,6 +5,7 @@ debuggers may have none. So a thread searches the stacks for the functions in
 which debuggers wait. That also finds a debugger that attaches during a call.
 """
 
+import bdb
 import sys
 import threading
 from _thread import LockType, allocate_lock, start_new_thread  # bound before gevent replaces them
@@ -20,12 +21,11 @@ from flowctl.base.clock import SystemClock
 _INTERVAL = 0.05
 """Seconds between two searches; so much of each stop may count."""
 _WAITING_FUNCTIONS = {
-    "interaction": ("pdb", "pdbpp", "debugger"),  # the last is of IPython and PuDB
     "do_wait_suspend": ("pydevd",),  # the core of debugpy and PyCharm
     "wait_for_ready_to_run": ("pydevd",),
     "block_until_configuration_done": ("pydevd",),
 }
-"""The functions in which debuggers wait, with the names of their files."""
+"""The functions in which debuggers wait, with the names of their files; see also `_is_prompt`."""
 
 
 class DebuggerClock:
@@ -120,10 +120,16 @@ def is_at_prompt() -> bool:
 def _waits_in_debugger(frame: FrameType | None) -> bool:
     while frame is not None:
         files = _WAITING_FUNCTIONS.get(frame.f_code.co_name)
-        if files and PurePath(frame.f_code.co_filename).stem in files:
+        if _is_prompt(frame) or (files and PurePath(frame.f_code.co_filename).stem in files):
             return True
         frame = frame.f_back
     return False
+
+
+def _is_prompt(frame: FrameType) -> bool:
+    """Return whether a frame is the prompt of pdb, or of a debugger that extends it or its base."""
+    is_interaction = frame.f_code.co_name == "interaction"
+    return is_interaction and issubclass(type(frame.f_locals.get("self")), bdb.Bdb)
 
 
 def _hide_from_pydevd() -> None:

@@ -336,7 +336,7 @@ def _takes_environment(state: DeploymentState, worker: WorkerProcess) -> bool:
         return False
     is_project = bool(assignment.processor.spec.source.snapshot)
     is_restart = worker.version.restarts != assignment.processor.restarts
-    if is_restart or old.image or new.image:
+    if is_restart or bool(old.image) != bool(new.image):
         return False
     if worker.report.built_generation < 0 or is_project != (worker.report.project_generation >= 0):
         return False

@@ -19,7 +19,7 @@ from agentd.provisioning.build_errors import reason_in
 from agentd.system.limits import limit_file_size
 from flowctl.base.clock import Clock
 from flowctl.base.system import file_locks, process_groups
-from flowctl.base.system.files import sync_folder
+from flowctl.base.system.files import sync_folder, when_unused
 from flowctl.base.system.polling import poll
 from flowctl.base.system.programs import system_variables
 from flowctl.base.text.secret_forms import forms_of
@@ -205,7 +205,7 @@ def staging_folder(target: Path, *, is_durable: bool = True) -> Iterator[Path]:
         yield work
         if is_durable:
             flush(work)
-        work.rename(target)
+        when_unused(lambda: work.rename(target))
     except BaseException:
         shutil.rmtree(work, ignore_errors=True)
         raise

@@ -19,7 +19,7 @@ from contextlib import contextmanager
 from time import perf_counter
 
 from . import system
-from .process import present_peak, private_memory, take_excess_memory
+from .process import huge_page_faults, present_peak, private_memory, take_excess_memory
 from .values import encode
 from .wire import USAGE, Wire
 
@@ -35,6 +35,37 @@ _REPORTED_SECONDS = 0.02
 _REPORTED_BYTES = 1 << 20
 _REPORT_INTERVAL = 2.0
 """A frame is sent after so much CPU time or memory, or else after so many seconds."""
+_HUGE_PAGE = mmap.PAGESIZE // 8 * mmap.PAGESIZE
+_HUGE_PAGES_INTERVAL = 0.5
+
+
+class FaultBound:
+    """Takes mapped files out of a peak, in which the kernel includes them.
+
+    A fault gives a process one page of its own, but many pages of a file. Only a huge page is
+    larger, and the kernel counts these for the whole host.
+    """
+
+    def __init__(self) -> None:
+        self._huge_pages = huge_page_faults()
+        self._due = 0.0
+
+    def begin(self) -> None:
+        """Leave out the huge pages that other processes have got before this call."""
+        if (now := perf_counter()) >= self._due:
+            self._due = now + _HUGE_PAGES_INTERVAL
+            self._huge_pages = huge_page_faults()
+
+    def limit(self, size: int, faults: int) -> int:
+        """Return as much of `size` bytes as these page faults can have allocated."""
+        small = faults * mmap.PAGESIZE
+        if size <= small:
+            return size
+
+        huge_pages = huge_page_faults()
+        if huge_pages is None or self._huge_pages is None:
+            return size
+        return min(size, small + (huge_pages - self._huge_pages) * _HUGE_PAGE)
 
 
 class Tally:
@@ -51,6 +82,7 @@ class Tally:
         self._has_grown = False
         """What a call has added may be freed after its end, and that causes no page fault."""
         self._memory = private_memory()
+        self.bound = FaultBound()
         take_excess_memory()
 
     def add(self, socket: str, seconds: float, faults: int, program_bytes: int = 0) -> None:
@@ -79,7 +111,7 @@ class Tally:
         """Return the growth since the last reading, and the highest growth in between."""
         growth = peak = private_memory() - self._memory
         if faults >= _PEAK_FAULTS or (faults and seconds >= LONG_WORK):
-            peak += take_excess_memory()
+            peak += self.bound.limit(take_excess_memory(), faults)
 
         if self._is_shared:  # more than the pages that this thread has touched is of other threads
             growth = min(growth, faults * mmap.PAGESIZE)
@@ -124,6 +156,7 @@ class ProcessMeter:
         if socket != self._socket:
             self._read(perf_counter())
             self._socket = socket
+        self._tally.bound.begin()
 
     def end(self, started: float, duration: float) -> None:
         """Count a call that has ended, unless that can wait."""
@@ -146,7 +179,9 @@ class ProcessMeter:
             seconds += programs.ru_utime + programs.ru_stime - before.ru_utime - before.ru_stime
             # The kernel keeps only the largest peak, which may include the pages of this process.
             if programs.ru_maxrss > before.ru_maxrss:
-                program_bytes = max(0, (programs.ru_maxrss << 10) - present_peak())
+                largest = max(0, (programs.ru_maxrss << 10) - present_peak())
+                touched = programs.ru_minflt - before.ru_minflt
+                program_bytes = self._tally.bound.limit(largest, touched)
             elif programs.ru_minflt > before.ru_minflt and self._socket:
                 touched = (programs.ru_minflt - before.ru_minflt) * mmap.PAGESIZE
                 largest = max(0, (programs.ru_maxrss << 10) - present_peak())

@@ -92,6 +92,13 @@ def take_excess_memory() -> int:
     return excess
 
 
+def huge_page_faults() -> int | None:
+    """Return how many huge pages this host has given to processes; None if that is hidden."""
+    counters = _read_proc("vmstat")
+    value = counters.partition(b"\nthp_fault_alloc ")[2].split(None, 1)
+    return int(value[0]) if value else 0 if counters else None
+
+
 def private_memory() -> int:
     """Return the bytes that this process has in use, without mapped files."""
     pages = _read_own("statm").split()  # several times as fast as `status`
@@ -110,9 +117,13 @@ def _status_bytes(status: bytes, name: bytes) -> int:
 
 
 def _read_own(name: str) -> bytes:
-    """Return a file about this process; nothing without /proc, or without a free descriptor."""
+    return _read_proc(f"self/{name}")
+
+
+def _read_proc(name: str) -> bytes:
+    """Return a file of /proc; nothing without that folder, or without a free descriptor."""
     try:
-        descriptor = _open(f"/proc/self/{name}", os.O_RDONLY)
+        descriptor = _open(f"/proc/{name}", os.O_RDONLY)
     except OSError:
         return b""
     try:

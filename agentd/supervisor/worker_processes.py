@@ -309,6 +309,10 @@ class WorkerProcesses:
                 python=built.python,
                 paths=built.paths,
                 commit=built.commit,
+                engine=built.engine,
+                image=built.image,
+                packages=built.packages,
+                preload=built.preload,
                 generation=generation if present.generation >= 0 else -1,
                 built_generation=generation,
             )

@@ -396,7 +396,7 @@ class Worker:
             return False
         self._identity = new
         self._reporter.set_environment(new)
-        is_outdated = (new.python, new.paths) != (old.python, old.paths)
+        is_outdated = (new.python, new.paths, new.image) != (old.python, old.paths, old.image)
         is_outdated |= self._reporter.executor_generation != assignment.processor.generation
         if is_outdated:
             self._environment = EnvironmentWatch(new)

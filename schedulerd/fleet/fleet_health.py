@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from flowctl.base.clock import within
 from flowctl.model.cluster.fleet import Agent, Deployment, Worker
 from flowctl.model.cluster.placement import Fleet
-from flowctl.model.states import AgentStatus, Desired
+from flowctl.model.states import AgentStatus, Desired, WorkerStatus
 from flowctl.planning.cut_off import plan_around, stalled_agents, unhealthy_agents
 from flowctl.planning.free_capacity import is_gone
 from flowctl.planning.health import Health, health
@@ -26,7 +26,10 @@ from schedulerd.policy import Policy
 log = logging.getLogger(__name__)
 
 AVOIDED_FOR = 300.0
-"""Seconds for which no work is moved to an agent that was cut off: it would move back and forth."""
+"""Seconds for which no work is moved to an agent that was cut off: it would move back and forth.
+
+A worker that runs there ends that time.
+"""
 
 
 class AgentMonitor:
@@ -96,7 +99,10 @@ class CutOffAgents:
         cut_off = {name for name, since in self._since.items() if now - since >= self._grace}
         if new := cut_off - self._last.keys():
             log.warning("cannot work: %s", ", ".join(sorted(new)))
-        self._last = {name: at for name, at in self._last.items() if now - at < AVOIDED_FOR}
+
+        working = {w.agent for w in fleet.workers if w.status is WorkerStatus.RUNNING} - names
+        recent = {name: at for name, at in self._last.items() if now - at < AVOIDED_FOR}
+        self._last = {name: at for name, at in recent.items() if name not in working}
         self._last |= dict.fromkeys(cut_off, now)
         self.names = cut_off | unhealthy_agents(fleet)
         return plan_around(fleet, self.names, names | self._last.keys(), extension)

@@ -169,6 +169,17 @@ def test_another_image_by_option(shop: Shop) -> None:
     assert shop.wait(shop.flowctl("send", "price.show", "1").strip())["contained"]
 
 
+def test_old_containers_serve_while_a_release_cannot_be_imported(shop: Shop) -> None:
+    pid = shop.worker()["pid"]
+    container = {"image": shop.engine.image, "user": "65533"}
+    shop.apply(source={"code": f"{CODE}import only_on_the_laptop"}, container=container)
+    until(lambda: "keeps running: ModuleNotFound" in shop.invoke("status").stdout, "the error")
+    assert json.loads(shop.flowctl("call", "price.show", "1"))["user"] == 65534
+
+    shop.apply("--wait")
+    assert shop.worker()["pid"] == pid
+
+
 def test_the_digest_is_shown(shop: Shop) -> None:
     assert shop.worker()["commit"] == shop.engine.digest(shop.engine.image)[:19]
 

@@ -3,16 +3,21 @@
 import errno
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
+
+lazy from flowctl.base.system.polling import poll
 
 # Flags of `os.open` that Windows lacks.
 DIRECTORY: int = getattr(os, "O_DIRECTORY", 0)
 NOFOLLOW: int = getattr(os, "O_NOFOLLOW", 0)
 NONBLOCK: int = getattr(os, "O_NONBLOCK", 0)
 _PRIVILEGE_NOT_HELD = 1314
+_IN_USE = (5, 32)
+"""The errors of Windows for a file that another program has open."""
+_IN_USE_SECONDS = 2.0
 
 
 @contextmanager
@@ -37,7 +42,7 @@ def open_atomically(
             if is_durable:
                 file.flush()
                 os.fsync(number)
-        os.replace(partial, path, src_dir_fd=dir_fd, dst_dir_fd=dir_fd)
+        when_unused(lambda: os.replace(partial, path, src_dir_fd=dir_fd, dst_dir_fd=dir_fd))
     except BaseException:
         with suppress(OSError):
             os.unlink(partial, dir_fd=dir_fd)
@@ -45,6 +50,21 @@ def open_atomically(
 
     if is_durable:
         sync_folder(path.parent, dir_fd)
+
+
+def when_unused(rename: Callable[[], object]) -> None:
+    """Repeat a renaming for a moment while Windows refuses it for a reader or a virus scanner."""
+    try:
+        rename()
+    except PermissionError as error:
+        if getattr(error, "winerror", 0) not in _IN_USE:
+            raise
+
+        for _ in poll(0.02, timeout=_IN_USE_SECONDS):
+            with suppress(PermissionError):
+                rename()
+                return
+        raise
 
 
 def write_atomically(path: Path, content: bytes, *, is_durable: bool = True) -> None:

@@ -1,6 +1,7 @@
 """Edit a text in the user's editor."""
 
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -25,18 +26,21 @@ def edit_text(text: str, suffix: str, environ: Mapping[str, str] | None = None) 
         InvalidInput: the editor cannot be started.
         Refused: the editor failed, or the text is unchanged.
     """
-    named = editor_command(environ)
+    named = editor_command(environ).strip()
     if not named and not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise InvalidInput(
             "no terminal for an editor", remedy="set EDITOR to a program that needs none"
         )
 
     command = split_command(named or DEFAULT_EDITOR)
+    # On Windows, `subprocess` finds only `.exe` files, and `code` is a `.cmd` file.
+    program = shutil.which(command[0]) or command[0]
+
     with tempfile.TemporaryDirectory(prefix="flowctl-") as folder:
         file = Path(folder) / f"edit{suffix}"
         file.write_text(text, encoding="utf-8")
         try:
-            done = subprocess.run([*command, str(file)], check=False)
+            done = subprocess.run([program, *command[1:], str(file)], check=False)
         except OSError as error:
             raise InvalidInput(
                 f"cannot run the editor {command[0]}: {error.strerror}", remedy="set EDITOR"

@@ -262,6 +262,52 @@ def test_five_exits_in_five_minutes_are_a_crash_loop() -> None:
     assert play.waits(1) == [f"start {WORKER} v1.0"]
 
 
+@pytest.mark.parametrize("exits", [5, 20, 100])
+def test_a_crash_loop_ends_in_proportion_to_its_length(exits: int) -> None:
+    play = Playbook()
+    play.lists(make_assignment(concurrency=10))
+    play.builds(PARSE)
+    began = play.now
+    _crash(play, exits)
+
+    assert f"start {WORKER} v1.0" in play.waits(min(30, (play.now - began) / 5 + 1))
+    assert play.ordered[Key("shop", PARSE)].follows_crash
+    play.spawns(PARSE)
+    assert play.writes(PARSE, WorkerStatus.RUNNING, executors=10) == [f"report {PARSE} running"]
+
+    play.lives(10)
+    assert play.machine.deployments[Key("shop", PARSE)].error == ""
+
+
+def test_workers_that_end_calls_between_their_crashes_are_started_at_once() -> None:
+    play = Playbook()
+    play.runs(make_assignment(concurrency=10))
+    for _ in range(50):
+        play.writes(PARSE, WorkerStatus.RUNNING, executors=10, calls=1)
+        play.exits(PARSE)
+        assert f"start {WORKER} v1.0" in play.ticks(0.5)
+        play.spawns(PARSE)
+
+
+def test_a_release_is_complete_only_when_the_previous_executors_have_ended() -> None:
+    play = Playbook()
+    play.runs(make_assignment(concurrency=10))
+    play.writes(PARSE, WorkerStatus.RUNNING, executors=10, generation=1, executor_generation=1)
+    play.lists(make_assignment(concurrency=10, generation=2))
+    play.builds(PARSE)
+
+    def reported(**fields: object) -> tuple[DeploymentStatus, int]:
+        new = {"executors": 10, "generation": 2, "executor_generation": 2}
+        play.writes(PARSE, WorkerStatus.RUNNING, **new, **fields)
+        return play.statuses[PARSE], play.seen[-1].beat.generation
+
+    assert reported(previous_generation=1) == (DeploymentStatus.STARTING, 1)
+    failed = reported(previous_generation=1, release_error="ImportError: no x")
+    assert failed == (DeploymentStatus.ERROR, 1)
+    assert play.reasons[PARSE] == "the previous version keeps running: ImportError: no x"
+    assert reported() == (DeploymentStatus.RUNNING, 2)
+
+
 def test_a_change_ends_a_crash_loop() -> None:
     play = Playbook()
     play.lists(make_assignment())

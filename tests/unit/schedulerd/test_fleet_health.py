@@ -134,6 +134,33 @@ def test_work_leaves_an_agent_without_the_broker_unless_it_is_down_for_all(contr
             assert [step.agent for step in cut_off.plan(stuck).steps] == expected
 
 
+@pytest.mark.parametrize(("has_worker", "expected"), [(False, []), (True, ["h1", "h2"])])
+def test_an_agent_that_was_cut_off_is_avoided_until_a_worker_runs_there(
+    control, clock, has_worker, expected
+):
+    def fleet(stuck, working=()):
+        agents = {"parse.deploy1": stuck} | dict.fromkeys(working, "h2")
+        return fleets.fleet(
+            [fleets.processor(concurrency=10), fleets.processor("mail", concurrency=len(working))],
+            [fleets.agent("h1", 11), fleets.agent("h2", 11)],
+            [fleets.deployment("parse.deploy1", stuck, 10)]
+            + [fleets.deployment(name, "h2") for name in working],
+            [
+                fleets.worker(name, agent=agent, status=WorkerStatus.RUNNING)
+                if name in working
+                else fleets.worker(name, agent=agent, status=WorkerStatus.UNREACHABLE)
+                for name, agent in agents.items()
+            ],
+        )
+
+    cut_off = fleet_health.CutOffAgents(control, POLICY)
+    for stuck in (fleet("h2"), fleet("h1", ["mail.deploy1"] * has_worker)):
+        cut_off.plan(stuck)
+        clock.pass_(15)
+        steps = cut_off.plan(stuck).steps
+    assert [step.agent for step in steps] == expected
+
+
 def test_a_standby_is_resumed_by_any_leader_unless_its_processor_is_paused(
     control, beat, declare, planner, term
 ):

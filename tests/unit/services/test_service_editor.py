@@ -1,5 +1,7 @@
 """A text in the person's own editor."""
 
+import shutil
+
 import pytest
 
 from flowctl.errors import InvalidInput, Refused
@@ -15,6 +17,12 @@ def test_saved_text_is_returned() -> None:
 def test_unsaved_text_changes_nothing(editor: str) -> None:
     with pytest.raises(Refused, match="nothing was changed"):
         edit_text("[1]\n", ".json", {"EDITOR": editor})
+
+
+def test_the_editor_is_found_as_a_shell_finds_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    # On Windows, only `which` knows that `code` is `code.cmd`.
+    monkeypatch.setattr(shutil, "which", {"code": shutil.which("sed")}.get)
+    assert edit_text("[1]\n", ".json", {"EDITOR": "code -i s/1/2/"}) == "[2]\n"
 
 
 def test_missing_editor_is_reported() -> None:

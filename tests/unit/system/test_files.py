@@ -1,9 +1,11 @@
 import errno
 import os
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
+from flowctl.base.system import files
 from flowctl.base.system.files import open_atomically, write_atomically
 
 
@@ -19,6 +21,38 @@ def test_a_full_disk_leaves_the_old_file(tmp_path: Path, monkeypatch: pytest.Mon
         write_atomically(path, b"new")
     assert path.read_bytes() == b"old"
     assert list(tmp_path.iterdir()) == [path]
+
+
+class InUseError(PermissionError):
+    """What Windows raises while another program has the file open."""
+
+    winerror = 5
+
+
+@pytest.mark.parametrize(
+    ("errors", "content"),
+    [([InUseError()] * 2, b"new"), ([InUseError()] * 999, b"old"), ([PermissionError()], b"old")],
+    ids=["a brief reader", "a lasting reader", "no permission"],
+)
+def test_a_file_is_replaced_when_its_reader_has_closed_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, errors: list[OSError], content: bytes
+) -> None:
+    path = tmp_path / "file"
+    write_atomically(path, b"old")
+    left = errors.copy()
+    replace = os.replace
+
+    def refuse(source: str, target: Path, **options: int | None) -> None:
+        if left:
+            raise left.pop()
+        replace(source, target, **options)
+
+    monkeypatch.setattr(os, "replace", refuse)
+    monkeypatch.setattr(files, "_IN_USE_SECONDS", 0.05)
+    with nullcontext() if content == b"new" else pytest.raises(PermissionError):
+        write_atomically(path, b"new")
+
+    assert (path.read_bytes(), list(tmp_path.iterdir())) == (content, [path])
 
 
 def test_an_interrupted_writer_leaves_nothing(tmp_path: Path) -> None:

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from flowctl.base.failpoints import reach
 from flowctl.base.system import entry_points
-from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.backoff import Outage
 from flowctl.errors import Conflict, FlowError, Misconfigured, Unavailable
 from flowctl.features.alerts.services.channel_sources import FOR_ALERTS, GROUP, ChannelSource
 from flowctl.features.monitoring.jobs import event_sinks, otlp
@@ -60,7 +60,7 @@ Deliver = Callable[[Sequence[dict[str, Any]]], None]
 class Adaptor:
     """One adaptor, in one term."""
 
-    _PAUSES = Backoff(2.0, 300.0)
+    _LONGEST_PAUSE = 30.0
 
     def __init__(self, control: Control, url: str, place: str, term: int) -> None:
         bare, _, channels = url.partition("#")
@@ -76,7 +76,7 @@ class Adaptor:
 
         self._deliver: Deliver | None = None
         self._thread: threading.Thread | None = None
-        self._failures = 0
+        self._outage = Outage(least=2.0, cap=self._LONGEST_PAUSE)
         self._next = -inf
         self._since = 0.0
         """When it last made progress, or began a delivery after a successful one."""
@@ -104,14 +104,14 @@ class Adaptor:
         except SystemExit as error:
             self._put_off(RuntimeError(f"the adaptor called exit({error.code!r})"))
         else:
-            self._failures = 0
+            self._outage.end()
             self.error = ""
 
     def _put_off(self, error: Exception) -> None:
-        self._failures += 1
+        now = self._control.clock.monotonic()
         requested = min(getattr(error, "retry_after", None) or 0.0, _MAX_RETRY_AFTER)
-        pause = max(self._PAUSES.delay(self._failures), requested)
-        self._next = self._control.clock.monotonic() + pause
+        pause = max(self._outage.record_failure(now), requested)
+        self._next = now + pause
         self.error = self._without_secrets(self._reason(error))
         log.warning("%s: %s; retry in %.0f s", self.place, self.error, pause)
 
@@ -179,8 +179,6 @@ class AlertAdaptor(Adaptor):
     The end of a group is stored before it is sent. So a message that may have arrived is repeated
     unchanged and with the same key, also by another leader.
     """
-
-    _PAUSES = Backoff(2.0, 60.0)
 
     def __init__(self, control: Control, source: ChannelSource, term: int) -> None:
         super().__init__(control, source.url, source.place, term)
@@ -271,7 +269,7 @@ class AlertAdaptor(Adaptor):
 class WatchdogAdaptor(AlertAdaptor):
     """Calls an outside monitor at intervals; it gets a turn only while the cluster works."""
 
-    _PAUSES = Backoff(2.0, 10.0)
+    _LONGEST_PAUSE = 10.0
 
     def _work(self) -> None:
         channel = cast("WatchdogChannel", self._open())

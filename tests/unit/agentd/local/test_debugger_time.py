@@ -36,6 +36,20 @@ def report(seconds: float) -> str:
     return "finished"
 
 
+class OwnDebugger(pdb.Pdb):
+    """Has its own prompt, in a file of any name."""
+
+    def interaction(self, _frame: object, _traceback: object) -> None:
+        time.sleep(LIMIT + 0.2)
+        self.set_continue()
+
+
+@app.task(timeout=LIMIT)
+def report_in_own_debugger() -> str:
+    OwnDebugger(nosigint=True, readrc=False).set_trace()
+    return "finished"
+
+
 @app.task(timeout=0.1)
 def hang() -> None:
     time.sleep(60)
@@ -80,6 +94,10 @@ def local_flow() -> Iterator[LocalFlow]:
 def _short_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(processor_runner, "GRACE", 0.7)
     monkeypatch.setattr(debugger_clock, "GRACE", 0.7)
+
+
+def test_the_prompt_of_a_subclass_stops_the_clock_too(local_flow: LocalFlow) -> None:
+    assert report_in_own_debugger.call() == "finished"
 
 
 def test_a_call_has_the_rest_of_its_time_after_a_prompt(local_flow: LocalFlow) -> None:

@@ -353,6 +353,41 @@ def test_the_start_of_a_suspect_call_is_counted_once_when_an_executor_is_free(
     assert executors.started == ["c1", "c2"]
 
 
+def on_trial(count: int) -> list[ActiveCall]:
+    calls = [new(f"c{number}", deliveries=SUSPECT_AFTER + 1) for number in range(count)]
+    for call in calls:
+        call.trial = 3.0
+        call.lost_starts = 2
+    return calls
+
+
+def test_calls_that_died_together_are_tried_in_turn_while_others_run(
+    admission: Admission, executors: Executors
+) -> None:
+    calls = on_trial(10)
+    calls[7].lost_starts += 1
+    assert admission.admit([*calls, new("healthy")], 0.0).starts == calls[:1]
+    admission.admit(calls[:1], 0.0)
+    assert executors.started == ["c0", "healthy"]
+
+    calls[0].move(CallState.ENDED)
+    assert admission.admit((), 0.0) == Decisions(), "its outcome is not on record yet"
+
+    calls[0].move(CallState.RELEASED)
+    assert admission.admit((), 0.0) == Decisions(starts=[calls[7]])
+    assert len(admission.withdraw()) == 9
+
+
+def test_a_long_call_passes_its_trial_by_time(admission: Admission, executors: Executors) -> None:
+    first, second = on_trial(2)
+    admission.admit(admission.admit([first, second], 0.0).starts, 0.0)
+    first.started = 1.0
+
+    assert admission.has_work
+    assert admission.admit((), 3.9) == Decisions()
+    assert admission.admit((), 4.0) == Decisions(cleared=[first], starts=[second])
+
+
 def assign_three_calls_per_executor(admission: Admission) -> None:
     mine = make_assignment()
     spec = structs.replace(mine.processor.spec, calls_per_executor=3)
@@ -369,6 +404,12 @@ def test_suspect_calls_of_executors_with_many_are_counted_together(
     assert (admission.admit(calls, 0.0).starts, executors.started) == (calls[:3], [])
     assert admission.admit(calls[:3], 0.0).starts == calls[3:]
     assert executors.started == ["c0", "c1", "c2"]
+
+
+def test_calls_on_trial_are_not_counted_together(admission: Admission) -> None:
+    assign_three_calls_per_executor(admission)
+    calls = on_trial(3)
+    assert admission.admit(calls, 0.0).starts == calls[:1]
 
 
 def test_the_start_of_a_sound_call_is_not_counted_with_that_of_a_suspect_one(

@@ -15,7 +15,7 @@ from flowctl.base.clock import SystemClock
 from flowctl.errors import BrokerUnavailable, PublishFailed
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.nodes import ProcessorType
-from tests.support.flows import message, processor
+from tests.support.flows import item, message, processor, route
 
 TIMEOUT = 90.0
 
@@ -77,7 +77,11 @@ def done() -> SimpleQueue[OutputBatch]:
 
 
 def outputs(
-    broker: Broker, done: SimpleQueue[OutputBatch], on_diverted: Any = pytest.fail, **options: Any
+    broker: Broker,
+    done: SimpleQueue[OutputBatch],
+    on_diverted: Any = pytest.fail,
+    on_error: Any = lambda _why: None,
+    **options: Any,
 ) -> Outputs:
     control: Any = SimpleNamespace(broker=broker, clock=SystemClock())
 
@@ -85,7 +89,7 @@ def outputs(
         for own in batches:
             done.put(own)
 
-    return Outputs(control, put, lambda _: None, lambda _: None, on_diverted, **options)
+    return Outputs(control, put, on_error, lambda _: None, on_diverted, **options)
 
 
 def batch(*ids: str, queue: str = "q", body: bytes = b"1") -> OutputBatch:
@@ -111,6 +115,40 @@ def test_a_full_queue_gets_the_rest_in_order_as_soon_as_it_has_room(
     assert broker.next(3) == ["d", "e", "f"]
     assert [done.get(timeout=TIMEOUT) for _ in range(2)] == [first, second]
     assert [outgoing.message.again for outgoing in first.outgoing] == [False] * 4
+
+
+@pytest.mark.parametrize("was_full", [False, True])
+def test_the_error_of_an_outage_ends_with_the_last_message_that_waits(
+    done: SimpleQueue[OutputBatch], was_full: bool
+) -> None:
+    broker = Broker(q=0)
+    errors: SimpleQueue[str] = SimpleQueue()
+    sender = outputs(broker, done, on_error=errors.put)
+    broker.is_away = not was_full
+    sender.publish([batch(*map(str, range(10)))])
+    broker.is_away = True
+    assert "gone" in errors.get(timeout=TIMEOUT)
+
+    broker.make_room("q", 10)
+    broker.is_away = False
+    done.get(timeout=TIMEOUT)
+    assert (errors.get_nowait(), errors.empty()) == ("", True)
+
+
+def test_a_message_that_becomes_a_timer_in_an_outage_leaves_no_error(
+    done: SimpleQueue[OutputBatch],
+) -> None:
+    broker = Broker()
+    broker.is_away = True
+    errors: list[str] = []
+    diverted: list[object] = []
+    sender = item(route())
+    to_itself = Outgoing(queue=sender.route.socket.queue, message=message("again"))
+
+    outputs(broker, done, diverted.extend, errors.append).publish(
+        [OutputBatch([sender], [to_itself])]
+    )
+    assert (len(diverted), errors) == (1, [])
 
 
 def test_a_late_queue_gets_nothing_although_it_exists(done: SimpleQueue[OutputBatch]) -> None:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from concurrent.futures import Future
+from datetime import timedelta
 from queue import SimpleQueue
 from types import SimpleNamespace
 from typing import Any
@@ -11,8 +12,14 @@ import pytest
 from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall
 from agentd.worker.commit.commits import CommitterCallbacks
 from agentd.worker.commit.committer import Committer
-from agentd.worker.commit.start_counts import MAX_STARTS, start_event
+from agentd.worker.commit.start_counts import (
+    MAX_STARTS,
+    crash_loop_failure,
+    start_event,
+    trial_seconds,
+)
 from flowctl.base.clock import SystemClock
+from flowctl.model.calls.call_events import LostStart
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
 from tests.support.flows import NOW, item, route
@@ -83,6 +90,49 @@ def test_suspect_call_starts_after_its_start_is_recorded(
     keeper.count_starts([one])
     assert runnable.get(timeout=TIMEOUT) == [one]
     assert len(store.events.lost_starts(["c1"])["c1"]) == 1
+
+
+def test_only_a_worker_after_a_crash_suspects_every_redelivered_call(
+    keeper: Committer, runnable: SimpleQueue[list[ActiveCall]]
+) -> None:
+    for follows_crash in (False, True):
+        keeper.follows_crash = follows_crash
+        keeper.look_up([one := came_back(1)])
+        assert runnable.get(timeout=TIMEOUT) == [one]
+        assert one.suspect is follows_crash
+
+
+def test_a_counted_call_that_returns_to_its_queue_has_lost_no_start(
+    keeper: Committer, store: Store, runnable: SimpleQueue[list[ActiveCall]]
+) -> None:
+    one = came_back(SUSPECT_AFTER + 1)
+    keeper.count_starts([one])
+    runnable.get(timeout=TIMEOUT)
+
+    keeper.give_up([one])
+    keeper.stop(TIMEOUT)
+    assert store.events.lost_starts(["c1"]) == {}
+
+
+@pytest.mark.parametrize(
+    ("seconds", "trial"),
+    [([0], 0), ([0, 1], 2), ([0, 40, 60], 30), ([0, 3600, 7200], 0), (range(0, 1000, 100), 150)],
+)
+def test_a_trial_follows_quick_or_many_losses_and_outlasts_the_shortest(
+    seconds: list[int], trial: float
+) -> None:
+    lost = [LostStart(NOW + timedelta(seconds=second)) for second in seconds]
+    assert trial_seconds(lost) == trial
+    assert crash_loop_failure(lost) is None
+
+
+def test_a_call_fails_after_two_lost_trials() -> None:
+    lost = [LostStart(NOW)] * 2 + [LostStart(NOW, is_trial=True)] * 2
+    assert crash_loop_failure(lost[:3]) is None
+
+    failure = crash_loop_failure(lost)
+    assert failure is not None
+    assert failure.type == "poison"
 
 
 @pytest.mark.parametrize("was_claimed", [False, True])

@@ -17,7 +17,7 @@ from tests.support.flows import item, plug, route
 
 MIB = 1 << 20
 CODE = """
-import asyncio, os, subprocess, sys, threading, time
+import asyncio, mmap, os, subprocess, sys, threading, time
 kept = []
 def burn(seconds):
     end = time.thread_time() + seconds
@@ -26,6 +26,13 @@ def rows(value): pass
 def leak(value): kept.append(b"x" * (200 << 10))
 def spike(value): len(b"x" * (60 << 20))
 def smaller_spike(value): len(b"x" * (30 << 20))
+def search(value):
+    with open("index", "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as index:
+        index.find(b"tea")
+def huge_spike(value):
+    with mmap.mmap(-1, 60 << 20, flags=mmap.MAP_PRIVATE) as pages:
+        pages.madvise(mmap.MADV_HUGEPAGE)
+        pages[::4096] = b"x" * (15 << 10)
 def compute(value): burn(0.3)
 async def compute_async(value): await asyncio.gather(step(), asyncio.to_thread(burn, 0.15))
 async def step(): burn(0.15)
@@ -109,6 +116,20 @@ def test_a_leak_counts_for_its_task_and_not_for_those_between_its_calls(
     stand.stop()
     assert stand.usage("leak").memory == 0
     assert stand.usage("leak").peak_memory >= 35 * MIB
+
+
+@pytest.mark.slow
+def test_a_mapped_file_is_no_memory_of_a_task_but_huge_pages_are(
+    start: Start, tmp_path: Path
+) -> None:
+    (tmp_path / "index").write_bytes(bytes(100 * MIB))
+    stand = start()
+    stand.run("search")
+    stand.run("huge_spike")
+    stand.stop()
+
+    assert stand.usage("search").peak_memory < 40 * MIB
+    assert stand.usage("huge_spike").peak_memory == pytest.approx(60 * MIB, abs=3 * MIB)
 
 
 @pytest.mark.slow
