@@ -340,7 +340,8 @@ def _takes_environment(state: DeploymentState, worker: WorkerProcess) -> bool:
         return False
     if worker.report.built_generation < 0 or is_project != (worker.report.project_generation >= 0):
         return False
-    return is_project or not old.is_same_for_worker(new)
+    # The options of a container apply with its environment, even if that is unchanged.
+    return is_project or bool(new.image) or not old.is_same_for_worker(new)
 
 
 def _update_project(state: DeploymentState, worker: WorkerProcess) -> Iterator[Command]:

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterator
+from itertools import count
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -15,6 +16,7 @@ from tests.support.cluster import Cluster, until
 from tests.support.cluster_fixtures import prepare_cluster, start_cluster
 
 EXECUTORS = 10
+_NUMBERS = count()
 CODE = f"""{STEPS}
 if os.path.exists(os.environ["JOURNAL"] + ".outage"):
     note("refused")
@@ -39,8 +41,8 @@ def cluster(request: pytest.FixtureRequest) -> Cluster:
 
 
 @pytest.fixture
-def net(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Stage]:
-    with stage(cluster, request.node.originalname[5:25].replace("_", "")) as made:
+def net(cluster: Cluster) -> Iterator[Stage]:
+    with stage(cluster, f"shop{next(_NUMBERS)}") as made:
         yield made
 
 
@@ -123,6 +125,30 @@ def test_old_executors_serve_while_a_release_cannot_be_imported(net: Stage) -> N
     assert set(net.values(net.send("p.version", range(2 * EXECUTORS)))) == {"third"}
     assert net.values(steady) == ["a"]
     assert "previous version" not in status(net)
+
+
+def test_old_executors_serve_beside_a_canary_and_until_its_promotion_has_loaded(net: Stage) -> None:
+    def start_canary(version: str, extra: str = "") -> None:
+        net.command("apply", str(net.write(release(net, version, extra))), "-y", "--canary", "50%")
+
+    def versions() -> set[str]:
+        return set(net.values(net.send("p.version", range(40))))
+
+    net.apply(release(net, "first"))
+    start_canary("broken", "import only_on_the_laptop")
+    assert versions() == {"first"}
+    until(lambda: "ModuleNotFound" in net.command("rollout", "status"), "the withdrawal")
+
+    start_canary("second")
+    until(lambda: versions() == {"first", "second"}, "the canary serves")
+    outage = Path(f"{net.journal}.outage")
+    outage.touch()
+    net.command("rollout", "promote")
+    until(lambda: "keeps running: ConnectionError" in status(net), "the stable side fails")
+    assert versions() == {"first", "second"}
+
+    outage.unlink()
+    until(lambda: versions() == {"second"}, "the promotion is complete", timeout=10)
 
 
 def test_status_is_right_soon_after_an_outage_of_the_broker(

@@ -3,16 +3,25 @@
 import json
 import os
 import signal
+from contextlib import closing, nullcontext
 from pathlib import Path
+from queue import SimpleQueue
+from types import SimpleNamespace
+from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
 
+from agentd.machine.inputs import Key, MessageArrived
+from agentd.supervisor.idle_queues import IdleQueues
 from flowctl import Flow
+from flowctl.broker.base import QueueSpec
+from flowctl.broker.connect import open_broker
 from flowctl.model.states import DeploymentStatus
 from tests.servers.proxy import Proxy
 from tests.support.cluster import Cluster, until
 from tests.support.cluster_fixtures import prepare_cluster
+from tests.support.inbox import publish
 
 RECIPE = """
 network: outage
@@ -65,3 +74,28 @@ def test_a_worker_that_starts_without_a_server_waits_for_it(
         proxy.restore()
         assert handle.result(60) == 7
         until(lambda: [w.pid for w in cluster.workers(control)] == [pid], "the same worker")
+
+
+def test_idle_deployments_are_watched_soon_after_an_outage_of_the_broker(
+    rabbit_url: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    port = urlsplit(rabbit_url).port or 0
+    reports: SimpleQueue[Any] = SimpleQueue()
+    keys = {f"shop.idle{number}": Key("shop", f"idle{number}.deploy1") for number in range(10)}
+
+    with closing(Proxy(port)) as proxy, closing(open_broker(rabbit_url)) as direct:
+        direct.declare([QueueSpec(name=queue) for queue in keys])
+        proxy.cut(refuse=True)
+        url = rabbit_url.replace(f":{port}", f":{proxy.port}")
+
+        with closing(open_broker(url, connect_timeout=0.1)) as broker:
+            control: Any = SimpleNamespace(broker=broker)
+            idle = IdleQueues(lambda: nullcontext(control), reports, "agentd h1")
+            for queue, key in keys.items():
+                idle.watch(key, frozenset([queue]))
+                publish(direct, queue, 1)
+            until(lambda: "retry in" in caplog.text, "a failed attempt")
+
+            proxy.restore()
+            woken = {reports.get(timeout=10) for _ in keys}
+            assert woken == set(map(MessageArrived, keys.values()))

@@ -20,6 +20,7 @@ from flowctl.model.calls.call_events import (
     ON_TRIAL,
     POISON,
     STARTED,
+    WORKER_DIED,
     LostStart,
 )
 from flowctl.model.calls.calls import Event
@@ -78,4 +79,4 @@ def crash_loop_failure(lost: Sequence[LostStart]) -> Failure | None:
     """Return a failure if these lost starts show that their call ends its workers, else None."""
     if len(lost) < MAX_STARTS and sum(start.is_trial for start in lost) < MAX_TRIALS:
         return None
-    return Failure(type=POISON, message=f"its worker died at each of the last {len(lost)} starts")
+    return Failure(type=POISON, message=f"{WORKER_DIED} {len(lost)} starts")

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
-from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.backoff import Backoff, Outage
 from flowctl.model.cluster.fleet import Agent
 from flowctl.planning.free_capacity import is_draining, is_gone, takes_new
 from flowctl.planning.moving.layout import Layout
@@ -26,8 +26,10 @@ fill it.
 """
 NEW_FOR = 180.0
 """Seconds after its return for which an agent receives executors in spite of autoscaling."""
-_RETRIES = Backoff(60.0, 3600.0, factor=4.0)
-"""Pauses between the attempts to start a processor on an agent."""
+_LEAST_PAUSE = 60.0
+_LONGEST_PAUSE = 300.0
+"""Seconds between the attempts to start a processor on an agent; each attempt may be a build."""
+_FORGOTTEN_AFTER = 3600.0
 
 
 @dataclass(slots=True)
@@ -42,8 +44,7 @@ class _Failure(NamedTuple):
     version: int
     pid: int
     """That of the agent."""
-    attempts: int
-    until: float
+    outage: Outage
     reason: str
 
 
@@ -107,13 +108,16 @@ class Targets:
         }
 
     def record_failure(self, layout: Layout, move: Move, reason: str) -> None:
-        """Keep a processor away from the target of a move, for longer after each attempt."""
+        """Keep a processor away from the target of a move, in proportion to its failures there."""
         agent = move.arrival.agent
         failures = self._failures.setdefault(move.key, {})
-        attempts = failures[agent].attempts + 1 if agent in failures else 1
-        until = self._now + _RETRIES.delay(attempts)
+        outage = Outage(least=_LEAST_PAUSE, cap=_LONGEST_PAUSE)
+        if agent in failures and self._now < failures[agent].outage.retry_at + _FORGOTTEN_AFTER:
+            outage = failures[agent].outage
+        outage.record_failure(self._now)
+
         version = layout.processors[move.key].version
-        failures[agent] = _Failure(version, layout.agents[agent].pid, attempts, until, reason)
+        failures[agent] = _Failure(version, layout.agents[agent].pid, outage, reason)
         if agent not in self.open:
             self._depart(self._histories[agent])
 
@@ -131,7 +135,9 @@ class Targets:
     def failures(self, key: Key) -> dict[str, str]:
         """Return the agents on which a processor is not to be tried now, with the reasons."""
         known = self._failures.get(key, {})
-        return {name: last.reason for name, last in known.items() if self._now < last.until}
+        return {
+            name: last.reason for name, last in known.items() if self._now < last.outage.retry_at
+        }
 
     def trusted(self) -> set[str]:
         """Return the agents that have been open long enough to receive executors for balance."""

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 from peewee import SQL, fn
 
 from flowctl.model.addresses import SocketName
-from flowctl.model.calls.call_events import POISON
+from flowctl.model.calls.call_events import POISON, WORKER_DIED
 from flowctl.model.calls.messages import POLL
 from flowctl.model.calls.pointers import DEADLINE_MARK
 from flowctl.model.cuts import ALL
@@ -22,7 +22,8 @@ _IS_RETRYING = f"status = 'retrying' AND {IS_UNFINISHED}"
 _HAS_DEADLINE = f"canvas <> rtrim(canvas, '{DEADLINE_MARK}')"
 _IS_POLL = f"(substr(error, 1, {len(POLL) + 1}) = '{POLL}:' AND {_HAS_DEADLINE})"
 _IS_INTERRUPTED = "substr(error, 1, 12) = 'interrupted:'"
-_IS_POISON = f"substr(error, 1, {len(POISON) + 1}) = '{POISON}:'"
+_POISON = f"{POISON}: {WORKER_DIED}"  # a task may raise a failure of the same type
+_IS_POISON = f"substr(error, 1, {len(_POISON)}) = '{_POISON}'"
 
 
 class TaskCalls(NamedTuple):

@@ -1,6 +1,7 @@
 """What moves to balance the load or to empty an agent, when, and what stays."""
 
 from collections import Counter
+from itertools import pairwise
 
 import pytest
 from msgspec.structs import replace
@@ -157,9 +158,16 @@ def test_a_failing_build_is_tried_less_and_less_often():
     world = crowded(1, 2)
     world.broken = {"h2"}
     world.run(1500)
-    assert [round(move.began / 60) for move in world.moves] == [0, 1, 5, 21]
+    began = [move.began for move in world.moves]
+    pauses = [later - earlier for earlier, later in pairwise(began)]
+    assert 60 <= pauses[0] <= 70
+    assert pauses[-1] == pytest.approx(began[-2] / 5, abs=10)
     assert {step.agent for step in world.steps} == {"h2"}
     assert world.staying[0] == ("p0.deploy1", "cannot start on h2: no compiler")
+
+    world.broken = set()
+    world.run(300)
+    assert world.load() == {"h1": 1, "h2": 1}
 
 
 @pytest.mark.parametrize("is_new_version", [True, False])
