@@ -19,6 +19,9 @@ The run decides the side, and calls of a run tend to fail together, so a run cou
 measure of a socket. The measures of its first call there show a broken version early. The measures
 of the whole run follow when it has ended, and show a fault in the last round of a loop or in one
 item of a map.
+
+The new version may repair calls that fail at once in the old one, and need time for them. So each
+measure of durations counts a failure as slower than any call that succeeds.
 """
 
 from collections.abc import Callable, Container, Iterable
@@ -65,6 +68,8 @@ Failures end runs early, so in the order of their ends they would meet the succe
 """
 USUAL_CALLS = 50
 """Successful calls of the old version that show its usual durations."""
+_FAILED = 1e9
+"""The duration of a failure in seconds; stored JSON has no infinity."""
 
 
 _Gains = tuple[list[float], list[float]]
@@ -102,7 +107,7 @@ def _failure_gains(test: SequentialTests) -> _Gains:
 
 
 def _slow_call_gains(test: SequentialTests) -> _Gains:
-    """Score values that are 0 for an unusually slow call.
+    """Score values that are 0 for an unusually slow call, and for a failure.
 
     3 % more of them are tolerated, and 6 % refused.
     """
@@ -116,6 +121,8 @@ def _duration_gains(test: SequentialTests) -> _Gains:
     worse = good = 0
     for old in test.old:
         for new in test.new:
+            if old == new == _FAILED:  # an outage shows neither
+                continue
             worse += 1 if new > 1.5 * old and new > old + 0.001 else -1
             good += -1 if new > 2 * old and new > old + 0.0015 else 1
     pairs = len(test.old) * len(test.new)
@@ -165,7 +172,7 @@ def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
 
     if has_ended:
         _compare(socket, OUTCOMES, succeeded, is_new)
-    if succeeded:
+    if succeeded or is_first:
         _compare_duration(socket, attempt, is_new)
 
 
@@ -204,7 +211,7 @@ def _follow(evidence: Evidence, attempt: Attempt, is_new: bool) -> None:
     calls = run.sockets.setdefault(attempt.socket, RunCalls())
     calls.has_failed_attempt |= has_failed(attempt)
     calls.has_failed_call |= attempt.status == CallStatus.FAILED
-    if attempt.status == CallStatus.FINISHED and _is_warm(socket, attempt):
+    if attempt.status == CallStatus.FINISHED and _is_warm(socket, attempt.started):
         calls.timed += 1
         calls.seconds += attempt.duration
 
@@ -267,10 +274,13 @@ def _compare_run(evidence: Evidence, run: OpenRun) -> None:
             side.whole_runs += 1
             side.failed_whole_runs += calls.has_failed_attempt
             _compare(socket, RUN_ATTEMPTS, not calls.has_failed_attempt, run.is_new)
+            # At once, since retries may take hours. If they succeed, the real mean follows.
+            if calls.has_failed_attempt and _is_warm(socket, run.seen * 1e6):
+                _compare(socket, RUN_DURATIONS, _FAILED, run.is_new)
 
         if run.has_ended:
             _compare(socket, RUN_OUTCOMES, not calls.has_failed_call, run.is_new)
-            if calls.timed:
+            if calls.timed and not calls.has_failed_call:
                 _compare(socket, RUN_DURATIONS, calls.seconds / calls.timed, run.is_new)
             processor = processor_of(SocketName(name))
             failed[processor] = failed.get(processor, False) or calls.has_failed_call
@@ -279,8 +289,8 @@ def _compare_run(evidence: Evidence, run: OpenRun) -> None:
         _add(_tests(evidence.processors, processor), RUN_OUTCOMES, not has_failed_call, run.is_new)
 
 
-def _is_warm(socket: SocketEvidence, attempt: Attempt) -> bool:
-    return bool(socket.first_start) and attempt.started >= socket.first_start + WARM_UP * 1e6
+def _is_warm(socket: SocketEvidence, microseconds: float) -> bool:
+    return bool(socket.first_start) and microseconds >= socket.first_start + WARM_UP * 1e6
 
 
 def _as_compared(attempt: Attempt) -> Attempt:
@@ -292,10 +302,11 @@ def _as_compared(attempt: Attempt) -> Attempt:
 
 
 def _compare_duration(socket: SocketEvidence, attempt: Attempt, is_new: bool) -> None:
-    if _is_warm(socket, attempt):
-        _compare(socket, DURATIONS, attempt.duration, is_new)
+    if _is_warm(socket, attempt.started):
+        seconds = _FAILED if has_failed(attempt) else attempt.duration
+        _compare(socket, DURATIONS, seconds, is_new)
         if socket.slow_above:
-            _compare(socket, SLOW_CALLS, attempt.duration <= socket.slow_above, is_new)
+            _compare(socket, SLOW_CALLS, seconds <= socket.slow_above, is_new)
 
 
 def _count(socket: SocketEvidence, attempt: Attempt, is_new: bool) -> None:

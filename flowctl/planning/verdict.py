@@ -12,7 +12,8 @@ A socket that only the canary has is called new. It has no calls to be compared 
 outcomes are judged by fixed shares.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from math import exp, log, log1p
 from typing import NamedTuple
@@ -23,6 +24,7 @@ from flowctl.model.cluster.evidence import (
     SequentialTests,
     SideTotals,
     SocketEvidence,
+    sum_of,
 )
 from flowctl.planning.comparisons import (
     DURATIONS,
@@ -107,7 +109,9 @@ def decide(
         return Decision(Action.WITHDRAW, fault)
     if decision := _judge_new_sockets(evidence, new_sockets):
         return decision
-    for call in _overdue(evidence, running, *OVERDUE, new_sockets):
+    # Only the new version shows how long the calls take that it adds or repairs.
+    repaired = (name for name, socket in evidence.sockets.items() if _fails_less(socket))
+    for call in _overdue(evidence, running, *OVERDUE, {*new_sockets, *repaired}):
         return Decision(Action.WAIT, f"a call of {call.socket} runs unusually long")
     for name in processors:
         if doubt := _doubt(evidence, name, new_sockets, now):
@@ -167,16 +171,38 @@ def _faults(evidence: Evidence, running: Sequence[RunningCall], now: float) -> I
             if not is_busy and odds >= limit and _are_totals_complete(evidence, measure):
                 yield f"{name} {_difference(measure, socket.old, socket.new)}"
 
-    for call in _overdue(evidence, running, *HUNG):
+    yield from _hangs(evidence, running)
+
+
+def _hangs(evidence: Evidence, running: Sequence[RunningCall]) -> Iterator[str]:
+    hanging = list(_overdue(evidence, running, *HUNG))
+    counts = Counter(call.socket for call in hanging)
+    for call in hanging:
+        of_call = evidence.sockets.get(call.socket)
+        if of_call is None or _may_be_repaired(of_call, counts[call.socket]):
+            continue
+
         # In an outage, calls of the old version are blocked as well.
         peers = (other for other in running if other.socket == call.socket and not other.is_new)
-        of_call = evidence.sockets.get(call.socket)
-        is_known = of_call and of_call.old.calls - of_call.old.failed >= USUAL_CALLS
-        if of_call and is_known and all(other.seconds * HUNG[1] < call.seconds for other in peers):
+        is_known = of_call.old.calls - of_call.old.failed >= USUAL_CALLS
+        if is_known and all(other.seconds * HUNG[1] < call.seconds for other in peers):
             yield (
                 f"{call.socket} hangs: a call has run for {duration(int(call.seconds))}, "
                 f"the longest of the old version took {duration(of_call.old.percentile(100))}"
             )
+
+
+def _fails_less(socket: SocketEvidence) -> bool:
+    """Return whether a smaller share of the calls fails on the new version than on the old."""
+    old, new = socket.old, socket.new
+    return new.failed * old.calls < old.failed * max(1, new.calls)
+
+
+def _may_be_repaired(socket: SocketEvidence, hanging: int) -> bool:
+    """Return whether so many long calls may be those that the old version would have failed."""
+    old = socket.old.calls, socket.old.failed
+    new = socket.new.calls + hanging, socket.new.failed + hanging
+    return _fails_less(socket) and _total_log_odds(old, new) < log(PROMOTION_ODDS)
 
 
 def _are_totals_complete(evidence: Evidence, measure: str) -> bool:
@@ -202,35 +228,53 @@ def _overdue(
     running: Iterable[RunningCall],
     seconds: float,
     factor: int,
-    new_sockets: Sequence[str] = (),
+    with_new_calls: Container[str] = (),
 ) -> Iterator[RunningCall]:
+    """Yield the calls of the new version that run much longer than any of the old one.
+
+    At the sockets `with_new_calls`, the ended calls of the new version count as usual too.
+    """
     for call in running:
         if call.is_new and call.seconds > seconds:
-            socket = evidence.sockets.get(call.socket)
-            usual = socket and (socket.new if call.socket in new_sockets else socket.old)
-            if call.seconds > factor * ((usual and usual.percentile(100)) or 0.0):
+            usual = []
+            if socket := evidence.sockets.get(call.socket):
+                usual = [socket.old, socket.new] if call.socket in with_new_calls else [socket.old]
+            if call.seconds > factor * (sum_of(usual).percentile(100) or 0.0):
                 yield call
 
 
 def _difference(measure: str, old: SideTotals, new: SideTotals) -> str:
+    if measure in (DURATIONS, SLOW_CALLS, RUN_DURATIONS):
+        # Failures count as slow calls, and may be all that differs.
+        texts = [_slowness(measure, old, new)]
+        if new.failed * old.calls > old.failed * new.calls or not texts[0]:
+            texts.append(_difference(FIRST_ATTEMPTS, old, new))
+        return "; it ".join(filter(None, texts))
     if measure == FIRST_ATTEMPTS:
         return (
             f"failed in {new.failed:,} of {plural(new.calls, 'call')}, "
             f"the old version in {old.failed:,} of {old.calls:,}"
         )
-    if measure == RUN_DURATIONS:
-        before, after = (duration(side.mean) for side in (old, new))
-        return f"is slower: its mean is {after}, that of the old version {before}"
     if measure == RUN_ATTEMPTS or (measure == RUN_OUTCOMES and not old.failed_whole_runs):
         return (
             f"failed in {new.failed_whole_runs:,} of {plural(new.whole_runs, 'run')}, "
             f"the old version in {old.failed_whole_runs:,} of {old.whole_runs:,}"
         )
-    if measure in (OUTCOMES, RUN_OUTCOMES):
-        return "fails more often than the old version after all retries"
-    rank, name = (50, "median") if measure == DURATIONS else (95, "95th percentile")
-    before, after = (duration(side.percentile(rank)) for side in (old, new))
-    return f"is slower: its {name} is {after}, that of the old version {before}"
+    return "fails more often than the old version after all retries"
+
+
+def _slowness(measure: str, old: SideTotals, new: SideTotals) -> str:
+    """Return how much slower the successful calls of the new version are; empty if they are not."""
+    if measure == RUN_DURATIONS:
+        name = "mean"
+        before, after = old.mean, new.mean
+    else:
+        rank, name = (50, "median") if measure == DURATIONS else (95, "95th percentile")
+        before, after = old.percentile(rank), new.percentile(rank)
+
+    if before is None or after is None or (after <= before and new.failed):
+        return ""
+    return f"is slower: its {name} is {duration(after)}, that of the old version {duration(before)}"
 
 
 def _doubt(evidence: Evidence, processor: str, new_sockets: Sequence[str], now: float) -> str:

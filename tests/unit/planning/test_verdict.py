@@ -60,6 +60,43 @@ def test_a_repair_of_a_version_that_always_fails_is_promoted() -> None:
     assert actions(Code(failures=1), SOUND, 40) == {Action.PROMOTE: 2}
 
 
+def documents(large: float, *, is_repaired: bool, slowdown: float = 1) -> Version:
+    """Return code that needs 20 times as long for a share of the documents, or fails on these at once."""
+
+    def version(random: Random, run: str, at: float) -> list[Attempt]:
+        is_large = random.random() < large
+        if is_large and not is_repaired:
+            return [structs.replace(attempt(run, at, "failed"), duration=0.001)]
+        seconds = slowdown * (0.4 if is_large else 0.02)
+        return [structs.replace(attempt(run, at, "finished"), duration=seconds)]
+
+    return version
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("large", [0.05, 0.2, 0.7])
+def test_a_repair_is_promoted_although_the_repaired_calls_are_slow(large: float) -> None:
+    old, new = (documents(large, is_repaired=value) for value in (False, True))
+    assert actions(old, new, 600) == {Action.PROMOTE: 2}
+
+
+@pytest.mark.slow
+def test_a_repair_that_slows_all_calls_down_is_withdrawn() -> None:
+    old, new = documents(0.2, is_repaired=False), documents(0.2, is_repaired=True, slowdown=4)
+    decision, _ = release(traffic(1, old, new), 300)
+    assert decision.action is Action.WITHDRAW
+    assert "is slower" in decision.reason
+
+
+@pytest.mark.parametrize(("hanging", "action"), [(1, Action.WAIT), (150, Action.WITHDRAW)])
+def test_long_calls_withdraw_a_repair_only_if_its_fewer_failures_do_not_explain_them(
+    hanging: int, action: Action
+) -> None:
+    evidence = observed(500, Code(failures=0.2))
+    running = [RunningCall("price.total", True, 90)] * hanging
+    assert decide(evidence, ["price"], running, START + 100).action is action
+
+
 def test_three_times_some_microseconds_is_noise() -> None:
     assert actions(Code(0, 20e-6), Code(0, 60e-6), 120) == {Action.PROMOTE: 2}
 
