@@ -26,7 +26,7 @@ from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.maintenance import database
 from flowctl.services.queues.timers import CancelledTimers, Dispatcher
 from flowctl.services.runs.request_passes import RequestPasses
-from schedulerd import rollouts
+from schedulerd import leftovers, rollouts
 from schedulerd.election.heartbeat import Heartbeat
 from schedulerd.election.leader import Leadership
 from schedulerd.election.leader_sign import LeaderSign
@@ -136,6 +136,7 @@ class Daemon:
             self._timer.alarm(self._fire_timers, thread=TIMERS),
             self._timer.alarm(self._try_channels, thread="channels"),
             self._timer.alarm(self._judge_rollouts, thread="rollouts"),
+            self._timer.alarm(self._remove_leftovers, thread="leftovers"),
             self._timer.alarm(self._apply_tag_requests, thread="tags"),
         )
         """Threads to wake when the desired state changes."""
@@ -401,6 +402,19 @@ class Daemon:
             return count
 
         self._act("rollouts", judge)
+        return pause
+
+    def _remove_leftovers(self) -> float:
+        """Look at what withdrawn canaries have left; return the seconds until the next look."""
+        pause = RETRY_DELAY
+
+        def remove(leader: LeaderTasks) -> int:
+            nonlocal pause
+            count = 0 if self._observe else leftovers.remove_unneeded(self._control, leader.term)
+            pause = leftovers.INTERVAL if count else NEVER
+            return count
+
+        self._act("leftovers", remove)
         return pause
 
     def _apply_tag_requests(self) -> float:

@@ -139,12 +139,13 @@ def _observe(evidence: Evidence, attempt: Attempt, rollout: Rollout) -> None:
 def _counts(attempt: Attempt, rollout: Rollout) -> bool:
     """Return whether a version is responsible for an attempt.
 
-    It also is if it refused the input before the start.
+    It also is if it refused the input before the start. Retries by users are no fair sample: they
+    have failed before, and only the canary gets them.
     """
     assert rollout.serving_at is not None
     is_own = attempt.has_run or attempt.version in (rollout.version, *rollout.previous.values())
     is_in_time = attempt.started >= rollout.serving_at.timestamp() * 1e6
-    return is_own and is_in_time
+    return is_own and is_in_time and not attempt.is_retried
 
 
 def _running(control: Control, rollout: Rollout, now: datetime) -> Iterator[RunningCall]:

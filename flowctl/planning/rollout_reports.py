@@ -40,13 +40,17 @@ def sentence(rollout: Rollout) -> str:
     if rollout.state is RolloutState.RUNNING and rollout.serving_at is None:
         state = "is starting"
     if _has_removed_sockets(rollout):
-        state += f", which removed {first_of(rollout.new_sockets)}"
+        names = first_of(rollout.new_sockets)
+        has_runs = rollout.serving_at is not None
+        state += (
+            f", which removes {names} after its runs" if has_runs else f", which removed {names}"
+        )
     reason = rollout.reason and f": {printable(one_line(rollout.reason, 500))}"
     return f"canary {rollout.name} of {first_of(sorted(rollout.previous))} {state}{reason}"
 
 
 def _has_removed_sockets(rollout: Rollout) -> bool:
-    """Return whether added sockets are gone; a release that replaces a canary may keep them."""
+    """Return whether added sockets end; a release that replaces a canary may keep them."""
     is_withdrawn = rollout.state is RolloutState.WITHDRAWN and not rollout.is_replaced
     return is_withdrawn and bool(rollout.new_sockets)
 
@@ -58,11 +62,6 @@ def remedy(rollout: Rollout, *, can_retry: bool) -> str:
     """
     if rollout.state is RolloutState.UNDECIDED:
         return f"flowctl rollout promote {rollout.name}, or flowctl rollout abort {rollout.name}"
-    if _has_removed_sockets(rollout):
-        return (
-            f"runs that need {first_of(rollout.new_sockets)} fail as `removed` (flowctl errors),"
-            " and continue when a release has it again"
-        )
     if can_retry:
         return f"flowctl errors retry --ran-by {rollout.name} runs its failed calls again"
     return f"flowctl rollout status {rollout.name}" if rollout.is_active else ""

@@ -185,12 +185,11 @@ def test_only_the_canary_runs_a_task_that_it_adds(shop: Shop) -> None:
     until(lambda: {handle.status for handle in handles} == {"finished", "waiting"}, "steps wait")
     stranded = next(handle for handle in handles if handle.status == "waiting")
     rollout_ends.withdraw(shop.control, shop.rollout, "")
-    with pytest.raises(CallFailed, match="removed"):
-        stranded.result(TIMEOUT)
-    assert set(results(10)) == {"old"}
+    until(lambda: set(results(20)) == {"old"}, "the old code has all new runs")
+    socket_pauses.request(shop.control, socket, Desired.RUNNING)
+    assert stranded.result(TIMEOUT) == "added"
 
     release_app(shop, "added.s(n)", 50, ADDED)
-    until(lambda: stranded.status == "finished", "the next canary continues the run")
     shop.await_division()
     sent = shop.flow["tasks.added"].send_many(range(300))
     rollout_ends.promote(shop.control, shop.rollout, "")

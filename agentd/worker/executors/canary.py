@@ -97,10 +97,15 @@ class Canary:
             self._read_build()
         now = self._clock.monotonic()
         ended = self.executors.pace.seen
-        if ended != self._progress[0] or len(self.line.waiting) < MAX_WAITING:
+        if ended != self._progress[0] or not self._is_full():
             self._progress = ended, now
         elif now - self._progress[1] > timeout:
             self._fail(f"no call has ended for {timeout:.0f} s, and {MAX_WAITING} wait for it")
+
+    def _is_full(self) -> bool:
+        """Return whether too many calls wait; retries by users come in bulk, and do not count."""
+        waiting = self.line.waiting
+        return len(waiting) >= MAX_WAITING and not any(call.message.retried for call in waiting)
 
     def _read_build(self) -> None:
         path = Path(self._identity.status).with_suffix(".canary")

@@ -560,7 +560,9 @@ class Admission:
         """Begin or end a rollout; the calls that waited for the former canary go first."""
         former = self.canary
         self.canary = line
-        self.put_back(former.waiting if former else ())
+        waiting = [*(former.waiting if former else ()), *self.waiting]
+        self.waiting.clear()
+        self.put_back(waiting)
 
     def admit(self, calls: Collection[ActiveCall], now: float) -> Decisions:
         """Add calls that are new or back from the database, and start all that can start."""

@@ -1,7 +1,8 @@
 """Which runs belong to the canary of a rollout, and its calls that wait for their start. Pure.
 
-The canary gets `share` percent of the runs from `serving_at` on. Its calls wait in a separate line,
-so that a canary that is slow, or still loads its code, delays no call of the stable side.
+The canary gets `share` percent of the runs from `serving_at` on. It also gets all retries by
+users, since it may be the repair. Its calls wait in a separate line, so that a canary that is slow,
+or still loads its code, delays no call of the stable side.
 """
 
 from collections import deque
@@ -42,11 +43,13 @@ class CanaryLine:
         self.tasks: tuple[Task, ...] = ()
 
     def gets(self, call: ActiveCall) -> bool:
-        """Return whether a call belongs to the canary: by its socket, or else by its run."""
+        """Return whether a call belongs to the canary: by its socket, as a retry, or by its run."""
         socket = call.route.socket.name
         if socket in self.side.old_sockets:
             return False
-        return socket in self.side.new_sockets or is_canary_run(call.message.run_id, self.side)
+        if socket in self.side.new_sockets or call.message.retried:
+            return True
+        return is_canary_run(call.message.run_id, self.side)
 
     def take_from(
         self, waiting: deque[ActiveCall], arrived: Iterable[ActiveCall]

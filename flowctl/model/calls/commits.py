@@ -69,6 +69,8 @@ class Finished(Struct, kw_only=True):
     """Whether a schedule has sent its message, which then counts in its run while it is queued."""
     traceparent: str = ""
     """The `traceparent` of the message."""
+    is_retried: bool = False
+    """See `Message.retried`."""
     pointer: str = ""
     """The node of a canvas that the call executes."""
     canvas_failure: Failure | None = None

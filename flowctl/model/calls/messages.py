@@ -191,6 +191,7 @@ class RunAttributes(Struct, frozen=True, kw_only=True):
     due_zone: str = ""
     priority: str = ""
     cleans_up: bool = False
+    retried: bool = False
 
 
 class SendOptions(RunAttributes, frozen=True, kw_only=True):
@@ -327,6 +328,8 @@ class Message(Value, frozen=True, kw_only=True):
     """It is the task of a `catch` or `always`, or follows from one. The cancellation of its run
     does not concern it.
     """
+    retried: bool = False
+    """It is the retry of a failed call by a user, or follows from one. A canary gets it."""
     expires: datetime | None = None
     """The time after which its call must not start."""
     scheduled: bool = False

@@ -7,6 +7,7 @@ both versions; `recipe/changes/canary_changes.py` divides them.
 
 from datetime import datetime, timedelta
 from enum import StrEnum
+from typing import NamedTuple
 
 from msgspec import Struct, structs
 
@@ -101,6 +102,19 @@ class Rollout(Struct, frozen=True, kw_only=True):
     def is_replaced(self) -> bool:
         """Whether a later release has ended it, and not a verdict."""
         return self.state is RolloutState.WITHDRAWN and self.reason.startswith(REPLACED)
+
+
+class Leftovers(NamedTuple):
+    """What stays of a withdrawn canary for its runs; see `recipe/changes/leftovers.py`."""
+
+    rollout: Rollout
+    keys: tuple[tuple[str, str], ...]
+    """The kind and the name of each object."""
+
+    @property
+    def sockets(self) -> tuple[str, ...]:
+        """The names of the sockets among them."""
+        return tuple(name for kind, name in self.keys if kind == "socket")
 
 
 class CanarySide(Struct, frozen=True, kw_only=True):

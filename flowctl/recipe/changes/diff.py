@@ -352,6 +352,12 @@ def _change(key: _Key, before: _Objects, after: _Objects) -> Change:
     )
 
 
+def as_update(addition: Change, present: Any) -> Change:
+    """Return the change that gives an existing object the spec of an addition."""
+    fields = _differing_fields(present, addition.after)
+    return structs.replace(addition, action="update", before=present, fields=fields, restarts=True)
+
+
 def _differing_fields(old: Any, new: Any) -> tuple[str, ...]:
     # `structs.fields` also evaluates all annotations, which takes milliseconds
     names = zip(new.__struct_encode_fields__, new.__struct_fields__, strict=True)

@@ -143,7 +143,7 @@ def notes(control: Control, planned: Plan) -> Iterator[str]:
     if planned.replaces:
         kept = {change.name for change in planned.changes.of("socket", "add")}
         if removed := [name for name in planned.replaces.new_sockets if name not in kept]:
-            yield f"removed with canary {planned.replaces.name}: {first_of(removed)}"
+            yield f"removed after the runs of canary {planned.replaces.name}: {first_of(removed)}"
 
     if planned.canary:
         if untested := planned.canary.untested:

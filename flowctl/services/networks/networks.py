@@ -93,6 +93,8 @@ def delete(
         # So that an undo brings back the stable version.
         for rollout in control.store.rollouts.active(name):
             rollout_ends.withdraw(control, rollout, f"{BY_HAND}{control.who}: deleted")
+        for leftovers in control.store.rollouts.leftovers(name):
+            control.store.rollouts.remove_leftovers(leftovers.rollout)
 
         return change_log.record_network_change(
             control,

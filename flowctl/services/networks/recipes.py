@@ -135,6 +135,9 @@ def plan(
 
 def _replacing(control: Control, planned: Plan, running: Rollout) -> Plan:
     """Return a plan that ends a canary, with the work that needs what only that canary has."""
+    if running.serving_at:  # its tasks stay for that work
+        return msgspec.structs.replace(planned, replaces=running)
+
     spec = planned.recipe.spec
     known = {(change.kind, change.name) for change in planned.changes.changes}
     removed = tuple(

@@ -426,6 +426,7 @@ def _attempt(outcome: Finished, row: Row, find_canvas: canvas_links.FindCanvas) 
         bool(outcome.pointer or (outcome.launch and outcome.launch.canvas.outer)),
         is_caught=call.is_caught,
         is_poll=outcome.is_poll,
+        is_retried=outcome.is_retried,
         is_expected=bool(call.failure and call.failure.is_expected),
         links=_links(outcome, find_canvas)
         if outcome.pointer or outcome.launch or outcome.sent

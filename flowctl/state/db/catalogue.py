@@ -310,9 +310,9 @@ ROLLOUT = Declaration(
     rights=Rights(
         writes={
             "develop": _ALL,
-            "scheduler": "UPDATE (state, reason, serving_at, ended_at, evidence)",
+            "scheduler": "UPDATE (state, reason, serving_at, ended_at, evidence, leftovers)",
         },
-        limits={"UPDATE": "ended_at IS NULL"},
+        limits={"UPDATE": "ended_at IS NULL OR leftovers <> '[]'"},
         updated="TRUE",
         author="who",
     ),

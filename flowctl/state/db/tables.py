@@ -234,6 +234,10 @@ class RolloutRow(Table):
     serving_at = TimeColumn(null=True)
     ended_at = TimeColumn(null=True)
     evidence = TextField()
+    leftovers = JsonColumn(tuple[tuple[str, str], ...])
+
+
+HAS_LEFTOVERS = RolloutRow.leftovers.cast("TEXT") != "[]"
 
 
 class TaskRow(Table):

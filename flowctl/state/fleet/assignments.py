@@ -12,11 +12,12 @@ from itertools import groupby
 
 from msgspec.structs import replace
 
+from flowctl.base import decoding
 from flowctl.model.addresses import QueueName, socket_name
 from flowctl.model.calls.queue_switches import read_successors
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
-from flowctl.model.cluster.rollouts import CanarySide, Rollout, with_code_of
+from flowctl.model.cluster.rollouts import CanarySide, Leftovers, Rollout, with_code_of
 from flowctl.model.networks.flow import (
     NetworkSpec,
     Plug,
@@ -47,28 +48,31 @@ from flowctl.state.db.tables import (
 )
 from flowctl.state.networks.collectors import read_collectors
 from flowctl.state.networks.queue_parts import parts
-lazy from flowctl.state.networks import flow_queries, name_changes, network_links
+lazy from flowctl.state.networks import flow_queries, leftovers, name_changes, network_links
 
 
-def assignments(database: Database, deployments: Sequence[Deployment]) -> list[Assignment]:
+def assignments(
+    database: Database, deployments: Sequence[Deployment], *, with_leftovers: bool = True
+) -> list[Assignment]:
     """Return the assignment of each of these deployments."""
+    left = leftovers.read(database) if with_leftovers and deployments else []
     ordered = sorted(deployments, key=lambda deployment: deployment.network)
     return [
         assignment
         for network, group in groupby(ordered, key=lambda deployment: deployment.network)
-        for assignment in _of_network(database, network, list(group))
+        for assignment in _of_network(database, network, list(group), left)
     ]
 
 
 def _of_network(
-    database: Database, network: str, deployments: list[Deployment]
+    database: Database, network: str, deployments: list[Deployment], left: Sequence[Leftovers]
 ) -> list[Assignment]:
     names = sorted({deployment.processor for deployment in deployments})
-    processors = flow_queries.processors(
-        database, ProcessorRow.network == network, ProcessorRow.name.in_(names)
-    )
     in_network = SocketRow.network == network
     sockets = flow_queries.sockets(database, in_network, SocketRow.processor.in_(names))
+    known, canaries = _sides(database, network, names)
+    waiting = [name for one in left for name in _add_withdrawn_sides(one, known, canaries)]
+    sockets = [socket for socket in sockets if socket.name not in waiting]
     served = [socket.name for socket in sockets]
     is_connected = PlugRow.source.in_(served) | PlugRow.target.in_(served)
     plugs = flow_queries.plugs(database, PlugRow.network == network, is_connected)
@@ -82,8 +86,9 @@ def _of_network(
 
     shares = _shares(database, network, names)
     to_kill, to_replace = _pids_to_end(database, network)
-    known, canaries = _sides(database, processors)
-    secrets = _secrets(database, network, [*processors, *known.values()])
+    secrets = _secrets(
+        database, network, [*known.values(), *(side.processor for side in canaries.values())]
+    )
     commits = _running_commits(database, network, list(known.values()))
     queues = dict(select(database, [SocketRow.name, SocketRow.queue], in_network))
     tagging = _tagging_queues(database, network)
@@ -149,9 +154,12 @@ def _other_names(database: Database, network: str) -> SocketNames:
 
 
 def _sides(
-    database: Database, processors: Sequence[Processor]
+    database: Database, network: str, names: list[str]
 ) -> tuple[dict[str, Processor], dict[str, CanarySide]]:
     """Return the stable side of each processor, and the canaries of those in a rollout, by name."""
+    processors = flow_queries.processors(
+        database, ProcessorRow.network == network, ProcessorRow.name.in_(names)
+    )
     stable = {processor.name: processor for processor in processors}
     canaries = {}
     for new in (processor for processor in processors if processor.rollout):
@@ -176,6 +184,44 @@ def _sides(
             ),
         )
     return stable, canaries
+
+
+def _add_withdrawn_sides(
+    left: Leftovers, stable: dict[str, Processor], canaries: dict[str, CanarySide]
+) -> set[str]:
+    """Let the code of a withdrawn canary serve its leftovers, and return those that must wait.
+
+    A worker has only one canary, so they wait while their processor has a later one.
+    """
+    rollout = left.rollout
+    tried = {change.name: change.after for change in rollout.tried if change.kind == "processor"}
+    waiting = set[str]()
+
+    for name in stable.keys() & {*rollout.previous, *tried}:
+        processor = stable[name]
+        specs = {socket_name(name, socket.name): socket for socket in processor.spec.sockets}
+        own = tuple(socket for socket in left.sockets if socket in specs)
+        if not own or processor.network != rollout.network or ("processor", name) in left.keys:
+            continue
+        if name in canaries:
+            waiting.update(own)
+            canaries[name] = replace(canaries[name], old_sockets=canaries[name].old_sockets + own)
+            continue
+
+        code = decoding.convert(tried[name], ProcessorSpec) if name in tried else processor.spec
+        spec = replace(
+            with_code_of(processor.spec, code), sockets=tuple(map(specs.__getitem__, own))
+        )
+        canaries[name] = CanarySide(
+            # Another ID, so that workers end the calls of the canary as after any withdrawal.
+            rollout=f"{rollout.id}-withdrawn",
+            share=rollout.share,
+            serving_at=None,
+            new_sockets=own,
+            old_sockets=tuple(socket for socket in specs if socket not in own),
+            processor=replace(processor, spec=spec, network_version=rollout.version),
+        )
+    return waiting
 
 
 def _canary_spec(processor: Processor, rollout: Rollout) -> ProcessorSpec:

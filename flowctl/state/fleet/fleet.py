@@ -333,8 +333,12 @@ class Fleets(Repository):
 
     @snapshot
     def assignments_of(self, deployments: Sequence[Deployment]) -> list[Assignment]:
-        """Return the assignments of these deployments, which need not be stored."""
-        return assignments(self.database, deployments)
+        """Return the assignments of these deployments, which need not be stored.
+
+        They lack the code of withdrawn canaries, since the check of an upgrade reads them before
+        the migration.
+        """
+        return assignments(self.database, deployments, with_leftovers=False)
 
     @snapshot
     def assignment(self, deployment_name: str, network: str) -> Assignment | None:

@@ -24,15 +24,18 @@ from flowctl.model.states import Desired
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import cached_sql, find, load, select, within
 from flowctl.state.db.tables import (
+    HAS_LEFTOVERS,
     AgentSpecRow,
     DeploymentRow,
     NetworkRow,
     PlugRow,
     ProcessorRow,
+    RolloutRow,
     SocketRow,
 )
 from flowctl.state.networks.socket_pauses import IS_PAUSED
 from flowctl.state.networks.socket_reader import read_sockets
+lazy from flowctl.recipe.changes.leftovers import without
 lazy from flowctl.state.networks import locks
 
 OwnSocket = tuple[SocketSpec, bool]
@@ -66,6 +69,13 @@ def spec(database: Database, name: str) -> NetworkSpec:
     Raises:
         NotFound: there is none of that name.
     """
+    stored = spec_with_leftovers(database, name)
+    rows = select(database, [RolloutRow.leftovers], RolloutRow.network == name, HAS_LEFTOVERS)
+    return without(stored, {key for (keys,) in rows for key in keys}) if rows else stored
+
+
+def spec_with_leftovers(database: Database, name: str) -> NetworkSpec:
+    """Return the same with what withdrawn canaries have left (`leftovers.py`)."""
     network = commented_network(database, name)
     pinned = load(
         database,

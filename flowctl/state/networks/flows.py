@@ -58,6 +58,7 @@ lazy from flowctl.state.networks import (
     deleted_networks,
     embedded_networks,
     flow_queries,
+    leftovers,
     locks,
     moved_sockets,
     network_deletion,
@@ -227,6 +228,7 @@ class Flows(Repository):
         embedded_networks.refuse_canaries(self.database, changes)
 
         changes = embedded_networks.with_copies(self.database, changes)
+        changes = leftovers.take_over(self.database, changes)
         moved_sockets.carry_out_all(self.database, changes, as_of)
         changed_plugs.update_waiting_calls(self.database, changes)
         network_links.check_links(self.database, changes)

@@ -8,6 +8,7 @@ from collections.abc import Collection, Container
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import Refused
 from flowctl.model.addresses import address_of, socket_name
 from flowctl.model.cluster.journal import reversed_differences
@@ -19,7 +20,7 @@ from flowctl.recipe.changes.rebase import rebase
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import load, select
 from flowctl.state.db.tables import ProcessorRow, RolloutRow
-lazy from flowctl.state.networks import flow_queries
+lazy from flowctl.state.networks import flow_queries, leftovers
 
 
 def active(database: Database, network: str) -> Rollout | None:
@@ -82,6 +83,14 @@ def refuse_renaming(database: Database, network: str, processor: str = "") -> No
     if rollout := active(database, network):
         needed = concerned((*rollout.tried, *rollout.deferred)) | rollout.previous.keys()
         _refuse(rollout, needed & {processor} if processor else rollout.previous)
+
+    for left in leftovers.read(database, network):
+        if not processor or processor in concerned(left.rollout.tried):
+            raise Refused(
+                f"runs of the withdrawn canary {left.rollout.name} may still need "
+                f"{first_of(left.sockets)}",
+                remedy="let the runs end, or end them with `flowctl cancel --run RUN`",
+            )
 
 
 def _refuse(rollout: Rollout, names: Collection[str]) -> None:

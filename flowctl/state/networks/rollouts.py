@@ -20,6 +20,7 @@ from flowctl.errors import Refused
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.cluster.rollouts import (
+    Leftovers,
     PlannedRollout,
     Rollout,
     RolloutState,
@@ -43,7 +44,13 @@ from flowctl.state.db.rows import (
     within,
     write_stamp,
 )
-from flowctl.state.db.tables import DeploymentRow, ProcessorRow, RolloutRow, WorkerRow
+from flowctl.state.db.tables import (
+    HAS_LEFTOVERS,
+    DeploymentRow,
+    ProcessorRow,
+    RolloutRow,
+    WorkerRow,
+)
 from flowctl.state.db.traffic_tables import JournalRow
 from flowctl.state.networks.apply_changes import last_version
 from flowctl.state.networks.flows import Flows
@@ -52,6 +59,7 @@ lazy from flowctl.recipe.changes import canary_changes
 lazy from flowctl.state.networks import (
     changed_plugs,
     embedded_networks,
+    leftovers,
     moved_sockets,
     rollout_versions,
     version_commits,
@@ -86,6 +94,22 @@ class Rollouts(Repository):
     def find(self, rollout_id: str) -> Rollout | None:
         """Return a rollout; None if it was deleted, as with its network."""
         return next(iter(self._load(RolloutRow.id == rollout_id)), None)
+
+    @snapshot
+    def leftovers(self, network: str = "") -> list[Leftovers]:
+        """Return what withdrawn canaries have left for their runs, in a network or in all."""
+        return leftovers.read(self.database, network)
+
+    @writing
+    def remove_leftovers(self, rollout: Rollout, *, term: int | None = None) -> None:
+        """Remove what a withdrawn canary has left.
+
+        Raises:
+            Conflict: another term has begun.
+        """
+        check_term(self.database, term)
+        lock_desired_state(self.database)
+        leftovers.remove(self.database, rollout)
 
     def _load(self, *where: Any, limit: int | None = None) -> list[Rollout]:
         order = (RolloutRow.started_at.desc(), RolloutRow.version.desc())
@@ -166,7 +190,7 @@ class Rollouts(Repository):
         }
         for old in self.latest(network, None)[KEPT - 1 :]:
             if old.state is RolloutState.PROMOTED or old.version not in versions:
-                delete(self.database, RolloutRow, RolloutRow.id == old.id)
+                delete(self.database, RolloutRow, RolloutRow.id == old.id, ~HAS_LEFTOVERS)
 
     def observe(self, rollout: Rollout) -> str:
         """Return why the canary cannot run, if so; divide the runs once all workers loaded it."""
@@ -232,6 +256,7 @@ class Rollouts(Repository):
 
         Return False if the rollout had ended. The additions that a `successor` has too are left for
         the caller, who stores it in the same transaction: so they keep their pauses and addresses.
+        Other additions may stay as `leftovers`.
 
         Raises:
             Conflict: another term has begun.
@@ -241,15 +266,24 @@ class Rollouts(Repository):
         check_term(self.database, term)
 
         def work() -> tuple[bool, Entry | None]:
-            if not self.note(rollout, state=state, reason=reason, ended_at=entry.at):
+            present = self.find(rollout.id)
+            if not (present and present.is_active):
                 return False, None
+
+            # Before `note`, after which no version has the leftovers.
+            newest = rollout_versions.newest(self.database, rollout.network, rollout)
+            is_withdrawal = state is RolloutState.WITHDRAWN
+            left = (
+                leftovers.of_withdrawal(self.database, present, successor) if is_withdrawal else ()
+            )
+            self.note(rollout, state=state, reason=reason, ended_at=entry.at, leftovers=left)
 
             self._record(rollout, state, reason.partition("\n")[0])
             if state is RolloutState.PROMOTED:
-                self._promote(rollout)
+                self._promote(rollout, newest)
                 return True, entry
 
-            changes = self._withdraw(rollout, successor)
+            changes = self._withdraw(rollout, newest, successor)
             commit = entry.checkout or version_commits.after_withdrawal(
                 self.database, rollout.network, rollout.version
             )
@@ -257,11 +291,11 @@ class Rollouts(Repository):
 
         return Journal(self.database).keep(work)
 
-    def _promote(self, rollout: Rollout) -> None:
+    def _promote(self, rollout: Rollout, newest: NetworkSpec) -> None:
         database = self.database
         network = rollout.network
         flows = Flows(database)
-        changes = diff(flows.spec(network), rollout_versions.newest(database, network, rollout))
+        changes = diff(flows.spec(network), newest)
         flows.apply(changes, expect=None)
 
         # These changes belong to the version of the canary, not to the next one.
@@ -271,11 +305,12 @@ class Rollouts(Repository):
         update(database, ProcessorRow, where, network_version=rollout.version)
         self._keep_one_side(rollout, generation=ProcessorRow.generation + 1)
 
-    def _withdraw(self, rollout: Rollout, successor: NetworkSpec | None) -> Changes:
+    def _withdraw(
+        self, rollout: Rollout, newest: NetworkSpec, successor: NetworkSpec | None
+    ) -> Changes:
         """Return to the stable version, and return the changes from the new version to it."""
         database = self.database
         network = rollout.network
-        newest = rollout_versions.newest(database, network, rollout)
         stable = rollout_versions.stable(database, rollout)
         kept = rollout_versions.stable(database, rollout, objects_of(successor))
 
