@@ -201,9 +201,9 @@ class LocalQueue:
         # The time limit may have interrupted the last call.
         is_cut = self.next_due < inf or debugger_clock.monotonic() >= self._end
         stopped = self._reached_limit() if is_cut else ""
-        dead = self._broker.depth(name for name in self._broker.queues() if is_dead(name))
+        parked = self._control.store.traffic.parked
         return Ending(
-            dead=sum(depth.ready for depth in dead.values()),
+            dead=sum(parked.counts(filter(is_dead, parked.queues())).values()),
             waited=self._clock.skipped,
             stopped=stopped,
             is_late=stopped == _time_limit_text(self._run_request),
@@ -485,10 +485,10 @@ class LocalQueue:
         end_stream(self._control, assignment, commit)
 
     def _publish_committed(self, outgoing: Sequence[Outgoing]) -> None:
-        """Publish messages of the outbox; those with a delay are timers."""
+        """Publish messages of the outbox; the others are timers or dead letters."""
         if self.sent is not None:
             self.sent += outgoing
-        if due := [message for message in outgoing if not message.delay]:
+        if due := [message for message in outgoing if message.is_for_broker]:
             self._control.store.traffic.outbox.mark_sent(due)
             self._broker.publish_when_room(due)
 

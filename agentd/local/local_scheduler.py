@@ -6,7 +6,7 @@ from math import inf
 from agentd.local.local_control import LocalControl
 from flowctl.errors import PublishFailed
 from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
-from flowctl.services.queues import unrun_calls
+from flowctl.services.queues import parking, unrun_calls
 from flowctl.services.queues.timers import CancelledTimers, Dispatcher
 from flowctl.services.runs.request_passes import RequestPasses
 from schedulerd.queues import outbox
@@ -48,10 +48,7 @@ class LocalScheduler:
         self._tag_requests.run_all()
         deadlines = unrun_calls.enforce_deadlines(control)
         model = self.declare_queues()
-        for dead, letters in self._broker.expire().items():
-            unrun_calls.end_expired(control, dead, [letters])
-            expired = {letter.id: letter.sent_at for letter in letters}
-            unrun_calls.delete_duplicates(control, dead, expired, len(expired))
+        parking.park_from_broker(control, self._broker.expire())
         self._cancelled.run(model.revision)
         decisions = 0.0 if self._decided.run() else self._decided.seconds_left()
         joins = self._end_overdue_values(model)

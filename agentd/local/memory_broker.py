@@ -2,7 +2,7 @@
 
 from bisect import insort
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from itertools import count, islice
 from math import inf
@@ -77,9 +77,9 @@ class MemoryBroker:
         most = self._specs[queue].max_length if queue in self._specs else 0
         return not most or len(self._filled.get(queue, ())) < most
 
-    def expire(self) -> dict[QueueName, list[Message]]:
-        """Turn messages whose `ttl` is over into dead letters; return these by their new queue."""
-        letters: dict[QueueName, list[Message]] = {}
+    def expire(self) -> list[QueueName]:
+        """Turn messages whose `ttl` is over into dead letters; return their new queues."""
+        filled: set[QueueName] = set()
         for spec in self._expiring():
             late = [
                 queued
@@ -89,8 +89,8 @@ class MemoryBroker:
             for queued in self._extract(spec.name, {queued.number for queued in late}):
                 letter = structs.replace(queued.message, reason="expired", origin=spec.name)
                 self._append(spec.dead_letter, letter)
-                letters.setdefault(spec.dead_letter, []).append(letter)
-        return letters
+                filled.add(spec.dead_letter)
+        return sorted(filled)
 
     def seconds_to_expiry(self) -> float:
         """Return the seconds until the `ttl` of a message ends; infinity if none has one."""
@@ -193,18 +193,33 @@ class MemoryBroker:
         limit: int = 0,
     ) -> int:
         """Move messages; they arrive as repeats."""
-        named = None if ids is None else set(ids)
-        chosen = [
-            queued for queued in self._items(source) if named is None or queued.message.id in named
-        ]
         moved: set[int] = set()
         try:
-            for queued in chosen[: limit or None]:
+            for queued in self._choose(source, ids, limit):
                 self.publish([Outgoing(queue=target, message=queued.message).as_repeat()])
                 moved.add(queued.number)
         finally:
             self._extract(source, moved)
         return len(moved)
+
+    def drain(
+        self,
+        queue: QueueName,
+        keep: Callable[[list[Message]], None],
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
+    ) -> int:
+        """Pass messages to `keep`, and remove them."""
+        chosen = self._choose(queue, ids, limit)
+        if chosen:
+            keep([queued.message for queued in chosen])
+        return len(self._extract(queue, {queued.number for queued in chosen}))
+
+    def _choose(self, queue: QueueName, ids: Sequence[str] | None, limit: int) -> list[Queued]:
+        named = None if ids is None else set(ids)
+        chosen = (one for one in self._items(queue) if named is None or one.message.id in named)
+        return list(islice(chosen, limit or None))
 
     def close(self) -> None:
         """Do nothing."""

@@ -18,7 +18,6 @@ from agentd.worker.agent_signs import AgentSigns
 from agentd.worker.backup_reports import BackupReporter
 from agentd.worker.cancellation_watch import CancellationWatch
 from agentd.worker.command_mailbox import CommandMailbox
-from agentd.worker.late_queues import LateQueues
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable, FlowError, QueueMismatch, Unavailable
 from flowctl.model.cluster.access import Role
@@ -94,7 +93,6 @@ class AssignmentWatcher:
         """The assignment that `prepare` got, and the revision before it was read."""
 
         self._declared: list[QueueSpec] = []
-        self.late_queues = LateQueues(control)
         self._is_declaring = False
         """Whether the queues were only found to exist, and are still to be checked."""
         self._tasks: tuple[Task, ...] | None = None
@@ -106,7 +104,7 @@ class AssignmentWatcher:
         if self.mailbox and self.mailbox.names:  # nobody notifies of commands
             return TICK
         is_notified = not self._last_error and (self.agent.is_resting or self.agent.is_notifying)
-        return REST if is_notified and not self.late_queues.names else TICK
+        return REST if is_notified else TICK
 
     @property
     def may_end(self) -> bool:
@@ -135,7 +133,6 @@ class AssignmentWatcher:
             self._save_tasks()
             if self.mailbox:
                 self.mailbox.read()
-            self._provide_late_queues()
         except Unavailable as error:
             self._report_error(str(error))
         except FlowError as error:
@@ -238,18 +235,10 @@ class AssignmentWatcher:
             names = {spec.name for spec in needed}
             if names == self._control.broker.depth(names).keys():
                 return False
-        self._provide(self.late_queues.defer(needed, self._declared))
+        if other := provide_queues(self._control, needed):
+            log.info("%s; the scheduler applies the new limits", other)
         self._declared = needed
         return True
-
-    def _provide_late_queues(self) -> None:
-        if self.late_queues.names and (specs := self.late_queues.due()):
-            self._provide(specs)
-            self.late_queues.release()
-
-    def _provide(self, specs: Sequence[QueueSpec]) -> None:
-        if other := provide_queues(self._control, specs):
-            log.info("%s; the scheduler applies the new limits", other)
 
     def confirm(self, position: int) -> None:
         """Confirm at the next tick that this worker starts no call cancelled up to a position."""

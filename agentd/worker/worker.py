@@ -205,7 +205,6 @@ class Worker:
             tick=self._watcher.tick,
             tick_interval=lambda: self._watcher.pace,
             is_resting=lambda: self._watcher.agent.is_resting,
-            late_queues=lambda: self._watcher.late_queues.names,
         )
         return Committer(control, callbacks, self._identity.worker, self._consumer)
 

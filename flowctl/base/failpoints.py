@@ -34,6 +34,8 @@ POINTS = (
     "timer.fired",  # a due message is in the outbox, not published
     "timer.published",  # it is published and confirmed, the outbox is not cleared
     "plug.renamed",  # it has its new name, the messages of its old queue have not moved
+    "parked.stored",  # messages are rows, and the broker still has them
+    "parked.taken",  # parked messages are in the outbox, not published
     "trash.recorded",  # a purge is on record, nothing has moved
     "trash.moved",  # purged messages are in the trash, not yet recorded in the journal
     "trash.returned",  # they are back, the journal still lists them in the trash

@@ -16,7 +16,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from flowctl.errors import BrokerDenied
-from flowctl.model.addresses import NO_QUEUE, QueueName, is_dead
+from flowctl.model.addresses import NO_QUEUE, QueueName
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.received_messages import ReceivedMessages
 from flowctl.model.ids import RunId
@@ -58,19 +58,6 @@ class QueueSpec(Struct, frozen=True, kw_only=True):
             max_length=limits.max_length,
             dead_letter=dead if limits.ttl else NO_QUEUE,
         )
-
-
-def split_by_urgency(specs: Sequence[QueueSpec]) -> tuple[list[QueueSpec], list[QueueSpec]]:
-    """Return the queues that calls need, and those that only flowctl's own dead letters need.
-
-    A queue to which the broker itself moves expired messages is among the first.
-    """
-    for_expired = {spec.dead_letter for spec in specs}
-    deferrable = {spec.name for spec in specs if is_dead(spec.name)} - for_expired
-    return (
-        [spec for spec in specs if spec.name not in deferrable],
-        [spec for spec in specs if spec.name in deferrable],
-    )
 
 
 class Depth(Struct, frozen=True, kw_only=True):
@@ -405,6 +392,25 @@ class Broker(Protocol):
         Raises:
             NotFound: one of the queues does not exist.
             PublishFailed: the target is full; only some messages were moved.
+        """
+        ...
+
+    def drain(
+        self,
+        queue: QueueName,
+        keep: Callable[[list[Message]], None],
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
+    ) -> int:
+        """Pass ready messages (all, the first `limit`, or those named) to `keep`, some at once.
+
+        No consumer gets them meanwhile. They are deleted when `keep` returns, and stay if it
+        raises an error. It runs in a thread of the broker, and must not use the broker.
+        Returns their number.
+
+        Raises:
+            NotFound: there is no such queue.
         """
         ...
 

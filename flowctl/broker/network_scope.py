@@ -1,6 +1,6 @@
 """Limits a broker to the queues of some networks, for users who have rights in these only."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from flowctl.base.text.environments import covers
@@ -72,6 +72,17 @@ class ScopedBroker:
         return self._broker.move(
             self._require_visible(source), self._require_visible(target), ids=ids, limit=limit
         )
+
+    def drain(
+        self,
+        queue: QueueName,
+        keep: Callable[[list[Message]], None],
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
+    ) -> int:
+        """Pass ready messages to `keep`, and delete them."""
+        return self._broker.drain(self._require_visible(queue), keep, ids=ids, limit=limit)
 
     def delete(self, queue: QueueName, *, if_empty: bool = True) -> bool:
         """Delete a queue."""

@@ -38,6 +38,8 @@ DEAD = ".dead"
 """Suffix of a dead-letter queue."""
 _TRASH = ".trash."
 """The separator between the name of a queue and the number of its trash."""
+_UNROUTABLE = ".unroutable"
+_PARKED_ENDS = (DEAD, _UNROUTABLE)
 _ASIDE = ".moving"
 
 
@@ -360,13 +362,13 @@ def whole_queue(part: QueueName) -> QueueName:
     return QueueName(part.partition(":")[0])
 
 
-def parked_queue(network: str) -> QueueName:
+def unroutable_queue(network: str) -> QueueName:
     """Return the queue for messages whose plug was removed while they waited.
 
-    >>> parked_queue("shop")
+    >>> unroutable_queue("shop")
     'shop.unroutable'
     """
-    return QueueName(f"{network}.unroutable")
+    return QueueName(network + _UNROUTABLE)
 
 
 def trash_queue(queue: QueueName, number: str) -> QueueName:
@@ -395,3 +397,16 @@ def is_trash(queue: QueueName) -> bool:
         return False
     origin, _, number = queue.rpartition(_TRASH)
     return "." in origin and len(number) == 8 and not number.strip("0123456789abcdef")
+
+
+def is_parked(queue: QueueName) -> bool:
+    """Return whether no worker ever reads a queue, so that its messages are rows in the database.
+
+    >>> [is_parked(f"shop.{name}") for name in ("a.b.dead", "a.b.trash.1f0c55e2", "unroutable")]
+    [True, True, True]
+    >>> is_parked("shop.parse.rows"), is_parked("shop.parse.unroutable")
+    (False, False)
+    """
+    if queue.endswith(_PARKED_ENDS):
+        return is_dead(queue) or queue == unroutable_queue(network_of(queue))
+    return _TRASH in queue and is_trash(queue)

@@ -30,7 +30,6 @@ from flowctl.model.addresses import (
     LEADER_QUEUE,
     QueueName,
     dead_queue,
-    is_dead,
     priority_of,
     priority_queue,
     successor,
@@ -149,7 +148,7 @@ class PriorityBroker:
     def _provide(self, queue: QueueName, priority: str) -> QueueName:
         """Return the part of a queue for a priority, which is recorded and created if necessary."""
         records = self._store.queue_traits
-        if is_dead(queue) or (owner := records.owner(queue)) is None:
+        if (owner := records.owner(queue)) is None:
             return queue
         socket, plug = owner
         if rank_of(priority) == rank_of(socket.default_priority(plug)):
@@ -343,10 +342,31 @@ class PriorityBroker:
                 count += self.physical.move(part, goal, ids=ids, limit=limit and limit - count)
         return count
 
+    def drain(
+        self,
+        queue: QueueName,
+        keep: Callable[[list[Message]], None],
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
+    ) -> int:
+        """Drain the parts in the order of `peek`."""
+
+        def keep_whole(messages: list[Message]) -> None:
+            keep(list(map(_with_whole_origin, messages)))
+
+        count = 0
+        for part in self._present_parts(queue):
+            if not limit or count < limit:
+                count += self.physical.drain(
+                    part, keep_whole, ids=ids, limit=limit and limit - count
+                )
+        return count
+
     def _sort_into(
         self, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
     ) -> int:
-        """Move messages of all priorities, such as dead letters, each to its part of the target."""
+        """Move messages of all priorities, each to its part of the target."""
         if ids is not None:
             named = set(ids)
             every = chain.from_iterable(self.physical.browse(source))

@@ -11,15 +11,15 @@ from datetime import datetime, timedelta
 import msgspec
 
 from flowctl.base.daemons.time_scale import scaled
-from flowctl.broker.base import QueueSpec
 from flowctl.errors import PublishFailed
-from flowctl.model.addresses import NO_QUEUE, live_queue, network_of, parked_queue
+from flowctl.model.addresses import is_parked, network_of, unroutable_queue
 from flowctl.model.calls.call_events import ORPHANED
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Outgoing
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.networks import renamed_queues
+from flowctl.services.queues import parking
 
 log = logging.getLogger(__name__)
 
@@ -96,6 +96,10 @@ class _Sweeper:
                 store.timers.adopt(delayed)
                 continue
 
+            if letters := [message for message in page if is_parked(message.queue)]:
+                parking.park_unsent(self._control, letters)
+                continue
+
             waiting = self._left_to_workers(page) if waits_for_workers else []
             self.has_waited |= bool(waiting)
             waiting_ids = {message.message.id for message in waiting}
@@ -115,7 +119,7 @@ class _Sweeper:
         return [
             message
             for message in messages
-            if message.publisher in living and live_queue(message.queue) in queues
+            if message.publisher in living and message.queue in queues
         ]
 
     def _send(self, messages: Sequence[Outgoing]) -> list[Outgoing]:
@@ -208,7 +212,7 @@ def _park(
     lost = [
         message
         for message in messages
-        if refused[message.message.id] == "unroutable" and live_queue(message.queue) not in known
+        if refused[message.message.id] == "unroutable" and message.queue not in known
     ]
     if not lost:
         return set()
@@ -216,14 +220,13 @@ def _park(
     names = renamed_queues.present_names(control, sorted({message.queue for message in lost}))
     moved = [
         msgspec.structs.replace(message, queue=names[message.queue])
-        if live_queue(names.get(message.queue, NO_QUEUE)) in known
-        else _to_parked_queue(message)
+        if names.get(message.queue) in known
+        else _to_unroutable(message)
         for message in lost
     ]
 
-    parked = {message.queue for message in moved if message.message.reason == "unroutable"}
-    control.broker.declare([QueueSpec(name=name) for name in parked])
-    control.broker.publish(moved, timeout=PUBLISH_TIMEOUT)
+    control.broker.publish([sent for sent in moved if sent.is_for_broker], timeout=PUBLISH_TIMEOUT)
+    parking.park_unsent(control, [sent for sent in moved if not sent.is_for_broker])
     _forget(control, lost)
 
     log.warning(
@@ -232,11 +235,11 @@ def _park(
     return {message.message.id for message in lost}
 
 
-def _to_parked_queue(outgoing: Outgoing) -> Outgoing:
+def _to_unroutable(outgoing: Outgoing) -> Outgoing:
     message = msgspec.structs.replace(
         outgoing.message, reason="unroutable", origin=outgoing.queue, again=True
     )
-    return Outgoing(queue=parked_queue(network_of(outgoing.queue)), message=message)
+    return Outgoing(queue=unroutable_queue(network_of(outgoing.queue)), message=message)
 
 
 def _forget(control: Control, messages: Sequence[Outgoing]) -> None:

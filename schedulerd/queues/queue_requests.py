@@ -10,14 +10,13 @@ taken effect in part.
 
 import logging
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 
 from flowctl.base import decoding
 from flowctl.base.failpoints import reach
-from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, NotFound, StateUnavailable
-from flowctl.model.addresses import QueueName, is_trash, network_of, parked_queue
+from flowctl.model.addresses import is_trash
 from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.queue_requests import (
     MOST_BYTES,
@@ -29,8 +28,7 @@ from flowctl.model.cluster.queue_requests import (
 from flowctl.model.cluster.requests import Request
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import respond
-from flowctl.services.queues import backlog, queues
-from flowctl.services.queues.bulk_move import SLICE
+from flowctl.services.queues import backlog, parking, queues
 
 log = logging.getLogger(__name__)
 
@@ -158,37 +156,16 @@ class QueueRequests:
             case QueueAction.REMOVE:
                 return backlog.delete(control, queue, request.ids or ())
             case QueueAction.MOVE:
-                count = backlog.move(
-                    control,
-                    queue,
-                    others[0],
-                    ids=request.ids,
-                    limit=request.limit,
-                )
-                # A long queue is purged in several requests, and the trash is read after the last
-                # one.
-                if is_trash(others[0]) and (
-                    count < SLICE or not queues.count_waiting(control, [queue])
-                ):
-                    backlog.end_trashed(control, others[0])
-                return count
+                if is_trash(queue):
+                    parking.park_from_broker(control, [queue])
+                return backlog.move(control, queue, others[0], ids=request.ids, limit=request.limit)
             case QueueAction.DELETE:
                 return sum(control.broker.delete(name) for name in request.queues)
             case QueueAction.EMPTY:
                 return backlog.delete_queues(control, request.queues)
             case _:
-                self._declare(request.queues)
+                queues.ensure(control, request.queues)
                 return 0
-
-    def _declare(self, names: Sequence[QueueName]) -> None:
-        """Declare queues of sockets and plugs as in their recipe, and those that belong to none."""
-        others = [
-            name for name in names if is_trash(name) or name == parked_queue(network_of(name))
-        ]
-        if others:
-            queues.declare(self._control, [QueueSpec(name=name) for name in others])
-        if len(others) < len(names):
-            queues.ensure(self._control, names)
 
 
 def _partial_answer(request: QueueRequest, why: str) -> QueueAnswer:

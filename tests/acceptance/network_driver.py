@@ -8,6 +8,7 @@ from typing import Any
 
 import psutil
 
+from flowctl.model.addresses import is_parked
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId
@@ -166,6 +167,8 @@ class Stage:
     def ready(self, queue: str) -> int:
         """Return how many messages wait in a queue of this network."""
         name = f"{self.name}.{queue}"
+        if is_parked(name):
+            return self.control.store.traffic.parked.counts([name]).get(name, 0)
         return self.control.broker.depth([name])[name].ready
 
     def until_processor(self, name: str, condition: Callable[[Any], Any], what: str) -> Any:

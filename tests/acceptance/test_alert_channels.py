@@ -76,9 +76,9 @@ def test_alerts_reach_all_channels(tmp_path: Path) -> None:
                 cluster.flowctl("alerts", "set", "-", stdin=RULES + "quiet = 0")
                 until(lambda: received() == [SUBJECTS[:2]] * 3, "all channels got the begin")
                 until(lambda: cluster.daemons["s1"].starts > 1, "the scheduler was killed")
-                assert ops.control.broker.purge("ops.pager.fail.dead") == 1
+                assert ops.control.store.traffic.parked.clear("ops.pager.fail.dead") == 1
                 until(lambda: received() == [SUBJECTS] * 3, "all channels got the end")
-                assert ops.control.broker.purge("ops.pager.fail.dead") == 0
+                assert ops.control.store.traffic.parked.clear("ops.pager.fail.dead") == 0
         finally:
             cluster.stop()
 

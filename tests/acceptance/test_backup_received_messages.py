@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 import psutil
 import pytest
 
+from flowctl.broker.base import QueueSpec
 from flowctl.errors import TimedOut
 from flowctl.features.backup.services import backups, received_messages
 from tests.acceptance.network_driver import STEPS, Stage
@@ -52,8 +53,9 @@ def pause(net: Stage) -> None:
 
 def resume(net: Stage) -> None:
     # Published again, because a redelivered call would not wait for its batch.
-    net.control.broker.move(QUEUE, f"{QUEUE}.dead")
-    net.control.broker.move(f"{QUEUE}.dead", QUEUE)
+    net.control.broker.declare([QueueSpec(name=f"{QUEUE}-aside")])
+    net.control.broker.move(QUEUE, f"{QUEUE}-aside")
+    net.control.broker.move(f"{QUEUE}-aside", QUEUE)
     net.command("start", "slow")
     until(lambda: net.ready("slow.step") == 0, "the worker holds the message")
 

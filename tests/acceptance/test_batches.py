@@ -82,9 +82,12 @@ def test_one_bad_value_makes_one_dead_letter(
     assert [handle.result(120) for handle in handles] == [0, *range(4, 2 * count, 2)]
     assert {handle.call.attempt for handle in handles[:40]} == {1}
     with cluster.control() as control:
-        letters = until(lambda: control.broker.peek("model.p.double.dead"), "a dead letter")
+        letters = until(
+            lambda: control.store.traffic.parked.messages("model.p.double.dead", 50),
+            "a dead letter",
+        )
         assert [letter.body.decode() for letter in letters] == [f'"{bad}"']
-        control.broker.purge("model.p.double.dead")
+        control.store.traffic.parked.clear("model.p.double.dead")
 
 
 def test_a_crash_among_several_batches_in_one_executor_fails_one_call(flow: Flow) -> None:

@@ -86,7 +86,6 @@ def test_call_that_always_kills_its_worker_is_abandoned(cluster: Cluster) -> Non
         call = control.store.traffic.calls.get(id_)
         assert call.failure is not None
         assert call.failure.type == "poison"
-        # The worker publishes the dead letter after it has recorded the failure.
-        dead = until(lambda: control.broker.peek(f"{NETWORK}.{ENTRY}.dead"), "a dead letter")
+        dead = control.store.traffic.parked.messages(f"{NETWORK}.{ENTRY}.dead", 50)
         assert [item.id for item in dead] == [id_]
     assert cluster.flowctl("call", ENTRY, "5").strip() == "10"

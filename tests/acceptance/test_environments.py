@@ -182,6 +182,6 @@ def test_a_preview_reaches_only_itself_and_leaves_nothing(
         control.broker.declare([QueueSpec(name=QueueName("books--pr-17.entry.add"))])
     run("delete", "environment", "pr-17", "--purge", "-y", env=pipeline)
     with cluster.control() as control:
-        assert (bool(trash), control.broker.depth(trash)) == (True, {})
+        assert (bool(trash), control.store.traffic.parked.counts(trash)) == (True, {})
     assert not (left := _traces(cluster, "pr-17")), "\n".join(left)
     assert cluster.flowctl("call", "price", "5").strip() == "5"

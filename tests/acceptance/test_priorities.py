@@ -111,7 +111,9 @@ def test_an_expired_call_fails_and_its_dead_letter_runs(
         late.result(60)
     assert not lines(ledger)
     with cluster.control() as control:
-        until(lambda: control.broker.peek("desk.p.urgent.dead"), "a dead letter")
+        until(
+            lambda: control.store.traffic.parked.messages("desk.p.urgent.dead", 50), "a dead letter"
+        )
         until(lambda: not control.broker.peek("desk.p.urgent"), "it has left its queue")
     cluster.flowctl("resume", "processor", "p", "--wait")
     cluster.flowctl("queue", "retry", "p.urgent")

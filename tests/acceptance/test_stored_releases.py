@@ -165,13 +165,12 @@ def complete(release: Release, cluster: Cluster, *, is_recovered: bool = False) 
     ledger.with_name("repaired").touch()
     cluster.start()
     with cluster.control() as control:
-        # After a recovery, the dead letters are in the outbox until the scheduler has sent them.
-        dead = f"{NETWORK}.work.broken.dead"
-        until(lambda: control.broker.depth([dead])[dead].ready, "the dead letter is in its queue")
+        parked = control.store.traffic.parked
+        assert parked.counts([f"{NETWORK}.work.broken.dead"])
         if is_recovered and is_since(release, "0.7.0"):
             # The call with `at_most_once` may have run since the backup, so a user must decide.
             single = f"{NETWORK}.work.single.dead"
-            until(lambda: control.broker.depth([single])[single].ready, "it is interrupted")
+            until(lambda: parked.counts([single]), "it is interrupted")
             assert "single" not in ledger.read_text()
             cluster.flowctl("queue", "retry", "work.single")
         resume(release, cluster)

@@ -137,7 +137,10 @@ def test_failure_keeps_its_original_error_type(
     assert call.failure is not None
     assert (call.failure.type, call.attempt) == (kind, attempt)
     assert message in call.failure.message
-    dead = until(lambda: net.control.broker.peek(f"code.{call.socket}.dead"), "a dead letter")
+    dead = until(
+        lambda: net.control.store.traffic.parked.messages(f"code.{call.socket}.dead", 50),
+        "a dead letter",
+    )
     assert [(m.id, m.reason[: len(kind)]) for m in dead] == [(call.id, kind)]
 
 

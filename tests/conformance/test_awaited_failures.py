@@ -71,7 +71,7 @@ def test_an_operator_keeps_and_deletes_an_awaited_failure(team: Team, tmp_path: 
     settings.paths.make()
     with open_control(settings, name="test") as control:
         queues.ensure(control, [dead, gather.queue])
-        control.broker.publish([stores.outgoing("a", dead, gathers=(issue(gather, "g"),))])
+        stores.enqueue(control, [stores.outgoing("a", dead, gathers=(issue(gather, "g"),))])
         assert retention.collect(control, [Age(kind="calls", seconds=1)], "shop")[0].count == 0
         assert control.store.traffic.retries.find_awaited([call]) == [call]
         assert removed_failures.remove(control, [call]) == 1

@@ -37,7 +37,7 @@ from flowctl.services.waits import joins
 from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.fields import JsonColumn
 from flowctl.state.db.tables import table_name
-from schedulerd.queues import outbox, unrun_calls
+from schedulerd.queues import outbox, parking, unrun_calls
 from tests.support import stores
 
 PLUG = PlugSpec(name="a.split-b.work", source="a.split", target="b.work")
@@ -93,13 +93,15 @@ class Stage:
         letter = self.message("dead", reason="Error: no")
         failed = self.record(letter, "b.work", status=CallStatus.FAILED)
         self.control.store.traffic.recorder.commit([Finished(call=failed)])
-        self.control.broker.publish(
+        self.tables.add("parked_message")
+        stores.enqueue(
+            self.control,
             [
                 Outgoing(queue=self.socket, message=self.message("ready")),
                 Outgoing(queue=self.socket, message=self.message("priority", priority="high")),
                 Outgoing(queue=self.plug, message=self.message("plug", plug=PLUG.name)),
                 Outgoing(queue=f"{self.socket}.dead", message=letter),
-            ]
+            ],
         )
 
     def _fill_timers(self):
@@ -210,7 +212,7 @@ class Stage:
 
 @pytest.fixture(params=["sqlite", "postgres"])
 def stage(request, tmp_path, monkeypatch):
-    monkeypatch.setattr(unrun_calls, "COMMAND_PAUSE", 0.0)
+    monkeypatch.setattr(parking, "COMMAND_PAUSE", 0.0)
     monkeypatch.setattr(unrun_calls, "CANCELLED_AFTER", 0.0)
     monkeypatch.setattr(backups, "QUIET_PERIOD", 0.0)
     environment = {"FLOWCTL_HOME": str(tmp_path)}

@@ -202,7 +202,7 @@ def test_the_failed_send_of_a_handler_can_be_retried_in_a_cancelled_run(
     failed = failed_calls.failures(control, failed_calls.Choice())
     assert retry_checks.by_cancelled_run(control, failed) == (failed, [])
     if not has_letter:
-        control.broker.purge("orders.tasks.work.dead")
+        control.store.traffic.parked.clear("orders.tasks.work.dead")
     BROKEN.clear()
     retry(shop)
     assert RAN == ["mail", "mail"]
@@ -270,7 +270,7 @@ def test_a_cancelled_run_waits_for_a_handler_whose_task_was_removed(
     handle.cancel(run=True)
     shop.advance("1m")
     (handler,) = queues.all_messages(control, queue)
-    unrun_calls.end_orphaned(control, queue, [[handler]])
+    unrun_calls.end_waiting(control, queue, [[handler]])
     assert not run_states.read(control, handle.id).has_ended
     assert remedies.of_wait(control, handle.id).endswith(f": flowctl cancel {handler.id}")
     if is_given_up:

@@ -87,7 +87,7 @@ def test_a_failed_round_fails_the_loop_and_its_retry_continues(
         handle.result()
     (step,) = flow.failures()
     if named == "step without its dead letter":
-        flow._control.broker.remove("scopes.tasks.work.dead", step.id)
+        flow._control.store.traffic.parked.delete_letters([step.id])
     BROKEN.clear()
     retry(flow, [handle.call if named == "first call" else step])
     waiting(flow)["last page"].approve()

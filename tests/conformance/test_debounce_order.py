@@ -94,7 +94,7 @@ def test_a_manual_retry_runs_only_the_newest_failure(flow: LocalFlow) -> None:
 
 def test_a_retry_without_its_dead_letter_is_superseded_too(local: LocalFlow) -> None:
     fail("tea", 1)
-    local._queue._broker.take("prices.tasks.publish.dead")
+    assert local._control.store.traffic.parked.clear("prices.tasks.publish.dead") == 1
     publish.call("tea", 2)
     retry(local)
     local.advance("1m")

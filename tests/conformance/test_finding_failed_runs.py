@@ -6,7 +6,6 @@ from unittest.mock import patch
 import pytest
 
 from flowctl.base.config.settings import load
-from flowctl.broker.base import QueueSpec
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.ids import new_id
@@ -27,8 +26,7 @@ def test_the_broker_is_asked_once_for_a_page(broker_url: str, tmp_path: Path) ->
 
     with open_control(settings) as control:
         control.store.migrate()
-        control.broker.declare([QueueSpec(name=dead)])
-        control.broker.publish([stores.outgoing(id_, dead) for id_ in ids[:10]])
+        stores.enqueue(control, [stores.outgoing(id_, dead) for id_ in ids[:10]])
         control.store.traffic.recorder.commit(
             [
                 stores.finished_commit(

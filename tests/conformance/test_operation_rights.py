@@ -81,7 +81,7 @@ class Shop:
         store.traffic.recorder.begin([running])
         queues.ensure(owner, [self.queue, self.queue + DEAD])
         letter = stores.outgoing(self.failed, self.queue + DEAD)
-        owner.broker.publish([stores.outgoing(self.waiting, self.queue), letter])
+        stores.enqueue(owner, [stores.outgoing(self.waiting, self.queue), letter])
 
     def state(self) -> Any:
         """Return everything that an operation could change."""
@@ -91,7 +91,8 @@ class Shop:
             store.journal.entries(limit=1),
             store.journal.trash(),
             store.traffic.calls.page(CallFilter(network=self.name)),
-            self.owner.broker.depth([self.queue, self.queue + DEAD]),
+            self.owner.broker.depth([self.queue]),
+            store.traffic.parked.counts([self.queue + DEAD]),
         )
 
 
@@ -138,8 +139,8 @@ def purge(shop: Shop) -> None:
 
 
 def clear(shop: Shop) -> None:
-    for queue in (shop.queue, shop.queue + DEAD):
-        shop.owner.broker.purge(queue)
+    shop.owner.broker.purge(shop.queue)
+    shop.owner.store.traffic.parked.clear(shop.queue + DEAD)
 
 
 SEND, OPERATE, DEVELOP = Right.SEND, Right.OPERATE, Right.DEVELOP

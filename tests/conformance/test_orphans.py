@@ -12,7 +12,7 @@ from flowctl.model.cluster.retention import Age
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks
-from flowctl.services.queues import orphaned_queues, queues
+from flowctl.services.queues import left_queues, queues
 from flowctl.services.records import retention
 from tests.support.stores import apply, migrate, outgoing, processor
 
@@ -53,7 +53,7 @@ def orphan_depths(control: Control) -> dict[str, int | None]:
     return {
         row.name: row.ready
         for row in queues.list_with_orphans(control)
-        if row.role == orphaned_queues.LEFT
+        if row.role == left_queues.LEFT
     }
 
 

@@ -148,7 +148,7 @@ def test_an_outcome_that_its_task_has_not_taken_is_no_input(
     handle = entry.send("top")
     waiting(flow)["a"].approve()
     queue = "scopes.tasks.entry"
-    unrun_calls.end_orphaned(control, queue, [queues.all_messages(control, queue)])
+    unrun_calls.end_waiting(control, queue, [queues.all_messages(control, queue)])
     (left,) = relays(store, handle.id)
     for use in (replays.replay, trials.input_of):
         with pytest.raises(Refused, match="only passes on"):

@@ -7,9 +7,8 @@ from pathlib import Path
 import pytest
 
 from flowctl.base.config.settings import load
-from flowctl.broker.base import QueueSpec
 from flowctl.errors import Conflict, Refused
-from flowctl.model.addresses import parked_queue
+from flowctl.model.addresses import unroutable_queue
 from flowctl.model.cluster.journal import Author
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.model.states import Desired
@@ -18,6 +17,7 @@ from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import renamed_queues, renaming, undo
 from flowctl.services.queues import queues
+from tests.support import stores
 from tests.support.stores import apply, outgoing, processor
 
 COUNT = 250
@@ -57,7 +57,7 @@ def fill(control: Control, *names: str) -> None:
     """Send some messages to each queue."""
     queues.ensure(control, names)
     for queue in names:
-        control.broker.publish([outgoing(f"{queue}-{number}", queue) for number in range(COUNT)])
+        stores.enqueue(control, [outgoing(f"{queue}-{number}", queue) for number in range(COUNT)])
 
 
 def count_waiting(control: Control, network: str) -> dict[str, int]:
@@ -106,12 +106,11 @@ def test_messages_follow_a_renamed_network(control: Control, shop: str) -> None:
 
 
 def test_messages_of_removed_plugs_follow_a_renamed_network(control: Control, shop: str) -> None:
-    control.broker.declare([QueueSpec(name=parked_queue(shop))])
-    fill(control, parked_queue(shop))
+    fill(control, unroutable_queue(shop))
     renaming.rename_network(control, shop, f"{shop}new")
-    parked = parked_queue(f"{shop}new")
+    parked = unroutable_queue(f"{shop}new")
     assert parked in [row.name for row in queues.list_queues(control, f"{shop}new")]
-    assert queues.count_waiting(control, [parked, parked_queue(shop)]) == {parked: COUNT}
+    assert queues.count_waiting(control, [parked, unroutable_queue(shop)]) == {parked: COUNT}
 
 
 def test_messages_sent_to_an_old_name_are_moved_later(control: Control, shop: str) -> None:

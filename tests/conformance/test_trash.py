@@ -22,7 +22,7 @@ from flowctl.output.presenters.selection import Selection
 from flowctl.services import change_log
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks, recipe_reading, recipes, renaming, undo
-from flowctl.services.queues import queues, trash
+from flowctl.services.queues import backlog, queues, trash
 from tests.support.stores import apply, message, migrate, processor
 
 MANY = 10_000
@@ -116,7 +116,7 @@ def test_moved_messages_can_be_moved_back_while_still_queued(
     undo.undo(me(control))
     assert waiting_messages(control, queue) == before
     queues.move(me(control), queue, other, ["m1"])
-    control.broker.remove(other, "m1")
+    queues.remove(control, other, ["m1"], for_good=True)
     with pytest.raises(Conflict, match="1 message of change"):
         undo.undo(me(control))
 
@@ -127,7 +127,7 @@ def test_interrupted_move_can_be_undone(control: Control, home: dict[str, str]) 
     queues.ensure(control, [other])
     shift = Shift(source=queue, target=other, ids=tuple(item.id for item in before))
     change_log.begin(me(control), "move", "flowctl queue move", shift)
-    control.broker.move(queue, other, ids=["m0", "m2"])  # and here it was killed
+    backlog.move(control, queue, other, ids=["m0", "m2"])  # and here it was killed
     undo.undo(me(control))
     assert sorted(waiting_messages(control, queue), key=lambda item: item.id) == before
     assert queues.peek(control, other) == []

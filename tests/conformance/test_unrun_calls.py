@@ -44,10 +44,10 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.networks import networks, renaming, undo
 from flowctl.services.queues import backlog, queues, trash
-from flowctl.services.queues.unrun_calls import destination_of, end_orphaned
+from flowctl.services.queues.unrun_calls import destination_of, end_waiting
 from flowctl.services.runs.run_progress import RunProgress
 from flowctl.state.store import Store
-from schedulerd.queues import unrun_calls
+from schedulerd.queues import parking, unrun_calls
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.support import stores
@@ -74,9 +74,8 @@ def network(*plugs: PlugSpec, ttl: float = 0.0, **fields: Any) -> NetworkSpec:
 
 @pytest.fixture
 def control(store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Control]:
-    monkeypatch.setattr(unrun_calls, "COMMAND_PAUSE", 0.0)
+    monkeypatch.setattr(parking, "COMMAND_PAUSE", 0.0)
     monkeypatch.setattr(unrun_calls, "CANCELLED_AFTER", 0.0)
-    monkeypatch.setattr(unrun_calls, "_REST_FACTOR", 0)
     monkeypatch.setattr(outcomes, "SEARCH_INTERVAL", 0.0)
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
@@ -144,21 +143,6 @@ def test_an_expired_message_fails_once_and_again_after_a_retry(control: Control)
     assert end_of(control, pending.ids[0]) == ("failed", "expired")
 
 
-def test_dead_letters_are_not_read_while_a_command_moves_them(
-    control: Control, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(unrun_calls, "COMMAND_PAUSE", 3600.0)
-    set_up(control, network(ttl=60))
-    leader = scheduler(control)
-    for name in ("first", "second"):
-        expire(control, WORK, stores.message(name))
-    assert (leader.run(), leader.run()) == (1, 0)
-    queues.retry(control, f"{WORK}.dead", ["first"])
-    assert leader.run() == 0
-    expire(control, WORK, stores.message("third"))
-    assert leader.run() == 0
-
-
 def test_a_gather_continues_without_an_expired_value(control: Control) -> None:
     set_up(control, network(SCATTER, GATHER, ttl=60))
     expire(control, SCATTERED, value(1, "a.split-b.work"))
@@ -214,7 +198,7 @@ def test_inputs_stay_hidden_after_the_removal_of_their_task(control: Control, re
         others = (first, processor("b", "other")) if removed == "socket" else (first,)
         apply(control.store, NetworkSpec(name="n", processors=others))
     assert [message.body for message in queues.peek(control, WORK)] == [b"(hidden)"]
-    end_orphaned(control, WORK, [queues.all_messages(control, WORK)])
+    end_waiting(control, WORK, [queues.all_messages(control, WORK)])
     assert end_of(control, sent)[1] == "removed"
     assert control.store.traffic.calls.stand_in(sent).body == b"(hidden)"
     control.store.queue_traits.forget([WORK])
@@ -321,7 +305,7 @@ def test_a_lost_call_stays_open_while_another_copy_is_queued(control: Control) -
 def test_an_expired_call_ends_when_its_worker_turns_out_to_be_lost(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(unrun_calls, "REREAD_AFTER", 0.0)
+    monkeypatch.setattr(unrun_calls, "INTERRUPTED_INTERVAL", 0.0)
     canvas, step = start_on_lost_host(control)
     control.broker.purge(WORK)
     expire(control, WORK, step)
@@ -426,10 +410,7 @@ def test_an_expiry_fails_its_run_with_track_none_and_records_no_input(control: C
     assert control.store.traffic.calls.input("c1") is None
 
 
-def test_expired_duplicates_of_finished_calls_are_deleted(
-    control: Control, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(unrun_calls, "_DELETED_AT_ONCE", 1)
+def test_expired_duplicates_of_finished_calls_are_deleted(control: Control) -> None:
     set_up(control, network(ttl=3600))
     finished = [stores.finished_commit(call_id) for call_id in ("c1", "c3", "c4")]
     control.store.traffic.recorder.commit(finished)
@@ -437,9 +418,7 @@ def test_expired_duplicates_of_finished_calls_are_deleted(
         expire(control, WORK, stores.message(call_id, sent_at=stores.NOON))
     expire(control, WORK, stores.message("c4", sent_at=stores.NOON + timedelta(seconds=1)))
 
-    leader = scheduler(control)
-    for _ in range(4):
-        leader.run()
+    scheduler(control).run()
 
     assert [letter.id for letter in queues.peek(control, f"{WORK}.dead")] == ["c2", "c4"]
     assert end_of(control, "c1") == ("finished", "")
@@ -478,7 +457,7 @@ def test_a_move_from_the_trash_returns_no_call_that_a_copy_has_finished(control:
     finished, other, _ = calls.send(control, set_up(control, network()), ONE * 3)
     queues.purge(control, WORK)
     control.store.traffic.recorder.commit([stores.finished_commit(finished)])
-    (source,) = filter(is_trash, control.broker.queues())
+    (source,) = filter(is_trash, control.store.traffic.parked.queues())
     assert queues.move(control, source, WORK, [finished, other]) == 1
     assert [message.id for message in queues.peek(control, WORK)] == [other]
 
@@ -487,7 +466,7 @@ def test_a_call_waits_again_when_its_renamed_plug_returns(control: Control) -> N
     named = structs.replace(SCATTER, name="items")
     for spec in (network(SCATTER), network(named), network()):
         set_up(control, spec)
-    end_orphaned(control, "n.items", [[stores.message("c1", plug="a.split-b.work")]])
+    end_waiting(control, "n.items", [[stores.message("c1", plug="a.split-b.work")]])
     assert end_of(control, "c1") == ("cancelled", "removed")
     set_up(control, network(named))
     assert end_of(control, "c1") == ("queued", "")
@@ -643,9 +622,9 @@ def test_a_queue_is_read_again_if_another_reader_had_its_messages(
     apply(control.store, NetworkSpec(name="n", processors=network().processors[:1]))
     watch = scheduler(control)
     with monkeypatch.context() as hidden:
-        hidden.setattr(queues, "browse", lambda _control, _queue: iter(()))
-        assert watch.run() == 1
-    watch.run()
+        hidden.setattr(control.broker, "drain", lambda *_args, **_options: 0)
+        assert watch.run() == 0
+    assert watch.run() == 1
     assert end_of(control, call_id) == ("cancelled", "removed")
 
 

@@ -14,7 +14,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.networks import applying, recipes, release_checks, restoring
 from flowctl.services.networks.recipe_reading import Recipe, from_values
 from flowctl.services.queues import queues
-from flowctl.services.queues.unrun_calls import end_orphaned
+from flowctl.services.queues.unrun_calls import end_waiting
 from flowctl.services.repairs import failed_calls, failures, retrying
 from flowctl.state.store import Store
 from tests.support import stores
@@ -93,7 +93,7 @@ def test_a_waiting_value_stops_the_removal_of_its_plug_but_a_dead_letter_nothing
     control: Control,
 ) -> None:
     queue = "shop.tasks.old-tasks.kept"
-    control.broker.publish([stores.outgoing("a", queue), stores.outgoing("b", f"{OLD}.dead")])
+    stores.enqueue(control, [stores.outgoing("a", queue), stores.outgoing("b", f"{OLD}.dead")])
     with pytest.raises(Refused, match=f"behind: 1 message waits in {queue}$"):
         release(control, shop("kept", "old"))
 
@@ -107,7 +107,7 @@ def test_a_call_without_its_task_is_an_error_until_it_is_moved(control: Control)
     left = send(control, "old")
     cancellations.cancel(control, send(control, "kept", 3600))
     release(control, shop("kept", "new"), force=True)
-    end_orphaned(control, OLD, [queues.all_messages(control, OLD)])
+    end_waiting(control, OLD, [queues.all_messages(control, OLD)])
 
     assert errors(control) == [left]
     (group,) = failures.groups(control)

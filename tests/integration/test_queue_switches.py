@@ -25,7 +25,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.networks import affected, networks, renaming
 from flowctl.services.priority_broker import physical
-from flowctl.services.queues import queues
+from flowctl.services.queues import parking, queues
 from flowctl.state.db.fields import micros
 from schedulerd.queues.changed_limits import MARGIN, SWITCH_DELAY
 from schedulerd.queues.queues import QueueSync
@@ -133,8 +133,9 @@ def test_a_lower_length_refuses_and_a_new_ttl_expires(site: Site) -> None:
     assert failure.value.is_full
 
     dead = f"{site.network}.p.g.dead"
-    until(lambda: "c0" in site.ids(dead), "the first message has expired")
-    assert site.control.broker.peek(dead)[0].origin == site.queue
+    until(lambda: parking.park_from_broker(site.control, [dead]), "the first message has expired")
+    first, *_ = queues.peek(site.control, dead)
+    assert (first.id, first.origin) == ("c0", site.queue)
 
 
 def test_an_ordered_queue_is_read_to_its_end_before_its_successor(site: Site) -> None:

@@ -254,7 +254,7 @@ def test_the_timeout_of_a_join_survives_a_crash(control: Control, schedulers: Sc
     schedulers.start(FLOWCTL_SWEEP_AFTER="1")
     dead = dead_queue(found.queue)
     until(lambda: not control.store.traffic.outbox.unsent_message("c1"), "the outbox is swept")
-    assert control.broker.depth([dead])[dead].ready == 1
+    assert control.store.traffic.parked.counts([dead]) == {dead: 1}
 
 
 def test_silent_agent_is_marked_lost_and_its_deployments_move(

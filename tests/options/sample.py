@@ -188,7 +188,7 @@ def _calls(control: Control, network: str) -> None:
 
     def publish(id_: str, queue: str, **fields: object) -> None:
         queues.ensure(control, [f"{network}.{queue}"])
-        control.broker.publish([stores.outgoing(id_, f"{network}.{queue}", run_id=id_, **fields)])
+        stores.enqueue(control, [stores.outgoing(id_, f"{network}.{queue}", run_id=id_, **fields)])
 
     for number, (socket, kind, hours, tag, version) in enumerate(_FAILURES):
         id_ = new(f"failed{number}", socket, tag)

@@ -13,7 +13,7 @@ from agentd.local.memory_broker import MemoryBroker
 from agentd.local.shared_flow import SharedFlow
 from flowctl.model.calls.messages import Outgoing
 from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import orphaned_queues, queues, unrun_calls
+from flowctl.services.queues import left_queues, queues, unrun_calls
 from tests.simulation import course, local, operations
 from tests.simulation.course import Outcome
 from tests.simulation.graph import HOME, INNER, Flow
@@ -156,14 +156,14 @@ class _InterruptedRuntime(local.LocalRuntime):
         control = self.control
         self._shared.queue.scheduler.run()
         renamed_queues.follow_soon(control)
-        rows = orphaned_queues.rows(control, "", queues.model_queue_names(control))
+        rows = left_queues.rows(control, "", queues.model_queue_names(control))
         names = {row.name for row in rows}
         names -= renamed_queues.present_names(control, sorted(names)).keys()
         for name in queues.count_waiting(control, names):
             messages = queues.all_messages(control, name)
             # Their gathers and canvases would learn that they do not come; then the undo must be in time.
             if not any(message.gathers or message.canvas for message in messages):
-                unrun_calls.end_orphaned(control, name, [messages])
+                unrun_calls.end_waiting(control, name, [messages])
 
     def restart_workers(self) -> None:
         shared, former = self._shared, self._shared.queue

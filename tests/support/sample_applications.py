@@ -96,8 +96,9 @@ def work(
 def enqueue(control: Control, queue: str, count: int, *, seconds_ago: int) -> None:
     """Publish messages, with the samples that show when they arrived."""
     sent_at = control.clock.now() - timedelta(seconds=seconds_ago)
-    control.broker.publish(
-        [stores.outgoing(id_of(queue, number), queue, sent_at=sent_at) for number in range(count)]
+    stores.enqueue(
+        control,
+        [stores.outgoing(id_of(queue, number), queue, sent_at=sent_at) for number in range(count)],
     )
     _sample(control, queue, seconds_ago, "traffic", 0, Traffic(5.0, growth=count))
     _sample(control, queue, seconds_ago + 5, "ready", 0)

@@ -190,11 +190,12 @@ def _messages(control: Control) -> None:
     for queue, count in held.items():
         reason = "TimeoutError: no answer from the mail server" if queue.endswith(".dead") else ""
         environ = {"origin": "", "reason": reason, "sent_at": now - timedelta(minutes=2)}
-        control.broker.publish(
+        stores.enqueue(
+            control,
             [
                 stores.outgoing(id_of(queue, n), queue, run_id=id_of("run", 100 + n), **environ)
                 for n in range(count)
-            ]
+            ],
         )
     for seconds, ready in ((15, 900.0), (5, 1100.0)):
         at = now - timedelta(seconds=seconds)

@@ -1,6 +1,6 @@
 """Stores for tests, and the values that tests put into them."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import closing
 from datetime import UTC, datetime
 from functools import cache, partial
@@ -10,6 +10,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from flowctl.base.config.settings import load
+from flowctl.model.addresses import is_parked
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import HeldCall
@@ -30,6 +31,9 @@ from flowctl.model.networks.flow import (
 )
 from flowctl.model.states import AgentStatus, CallStatus
 from flowctl.recipe.changes.diff import diff
+from flowctl.services.control import Control
+from flowctl.state.calls.outbox import outbox_rows
+from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.store import Store, open_store
 
 NOON = datetime(2026, 3, 29, 12, 0, 0, 123456, tzinfo=UTC)
@@ -181,6 +185,20 @@ def outgoing(
 ) -> Outgoing:
     """A message on its way."""
     return Outgoing(queue=queue, message=message(id_, **fields), delay=delay)
+
+
+def enqueue(control: Control, messages: Sequence[Outgoing]) -> None:
+    """Put messages where they wait: dead letters into the database, and others at the broker."""
+    control.store.traffic.parked.add([sent for sent in messages if is_parked(sent.queue)])
+    if due := [sent for sent in messages if not is_parked(sent.queue)]:
+        control.broker.publish(due)
+
+
+def leave_in_outbox(store: Store, messages: Sequence[Outgoing]) -> None:
+    """Write messages to the outbox as 0.9.0 did, which also sent dead letters through it."""
+    database = store.traffic.outbox.database
+    rows = outbox_rows(database, [(sent.message.id, sent) for sent in messages])
+    store.traffic.parked.together(lambda: insert_new(database, "outbox", *rows))
 
 
 def finished_commit(

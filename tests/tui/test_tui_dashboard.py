@@ -89,7 +89,7 @@ def failing(home: Home) -> Home:
         )
         home.control.store.traffic.recorder.commit([replace(commit, given=keep(Value(b'"mug"')))])
         letter = Message(id=name, run_id=name, body=b'"mug"', origin="shop.store.do")
-        home.control.broker.publish([Outgoing(queue=DEAD, message=letter)])
+        stores.enqueue(home.control, [Outgoing(queue=DEAD, message=letter)])
     return home
 
 

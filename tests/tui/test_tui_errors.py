@@ -37,7 +37,7 @@ def failed(home: Home) -> Home:
         made.given = keep(Value(b"[%d]" % number))
         batch.append(made)
     home.control.store.traffic.recorder.commit(batch)
-    home.control.broker.publish([stores.outgoing(f"{77:032x}", "shop.mail.do.dead")])
+    stores.enqueue(home.control, [stores.outgoing(f"{77:032x}", "shop.mail.do.dead")])
     return home
 
 

@@ -29,7 +29,7 @@ def waits(home: Home) -> Home:
         stores.outgoing(f"{n:032x}", DEAD, reason="ValueError: no address", origin="shop.mail.do")
         for n in (8, 9)
     ]
-    home.control.broker.publish(letters)
+    stores.enqueue(home.control, letters)
     return home
 
 

@@ -273,15 +273,16 @@ def test_watching_delivers_no_message(tmp_path: Path, rabbit_url: str) -> None:
         )  # fmt: skip
         store.traffic.recorder.commit([failed])
         broker = home.control.broker
-        broker.publish(
-            [stores.outgoing("e" * 32, queue), stores.outgoing("f" * 32, f"{queue}.dead")]
+        stores.enqueue(
+            home.control,
+            [stores.outgoing("e" * 32, queue), stores.outgoing("f" * 32, f"{queue}.dead")],
         )
         until(lambda: sum(row.total for row in queues.list_queues(home.control)) == 2, "the depths")
 
         home.play(play, size=(150, 44))
 
-        broker.consume([queue, f"{queue}.dead"], prefetch=2, on_delivery=received.extend)
-        until(lambda: len(received) == 2, "both are delivered")
+        broker.consume([queue], prefetch=2, on_delivery=received.extend)
+        until(lambda: received, "the message is delivered")
         broker.delete_all(queues.every_queue(home.control))
 
-    assert [(one.redelivered, one.deliveries) for one in received] == [(False, 0)] * 2
+    assert [(one.redelivered, one.deliveries) for one in received] == [(False, 0)]

@@ -7,7 +7,7 @@ delays the message further (`delay_commits`).
 
 import logging
 import random
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -236,5 +236,3 @@ class CommitterCallbacks:
     """Why outputs wait for the broker; empty when none does any more."""
     is_resting: Callable[[], bool] = lambda: False
     """Whether the agent watches the database for this worker."""
-    late_queues: Callable[[], Collection[QueueName]] = frozenset
-    """Return the queues that must get no messages yet."""

@@ -32,7 +32,6 @@ from agentd.worker.commit.held_calls import HeldCallFeed
 from agentd.worker.commit.outputs import Output, OutputBatch, Outputs
 from agentd.worker.commit.recording import record, record_keyed_tags, record_tags
 from agentd.worker.commit.repeated_keys import (
-    Refusals,
     as_sent,
     refuse_late,
     refuse_other_arguments,
@@ -105,7 +104,6 @@ class Committer:
             callbacks.on_publish_error,
             callbacks.on_full_queues,
             self._on_diverted,
-            callbacks.late_queues,
         )
         self._cycles_due = 0.0
         self.follows_crash = False
@@ -427,12 +425,12 @@ class Committer:
                 without_outputs.calls.append(call)
                 continue
 
-            outgoing = self._without_timers(finished.outgoing)
+            outgoing = self._for_broker(finished.outgoing)
             may_be_eager = (
                 len(recorded_here) == len(steps) == 1 and not outgoing and steps[0].message.canvas
             )
             if not (may_be_eager and self._callbacks.run_step(call, steps[0])):
-                outgoing += self._without_timers(steps)
+                outgoing += self._for_broker(steps)
             batches.append(OutputBatch([call], outgoing, acks_later))
 
         return batches if without_outputs.calls else batches[1:]
@@ -464,7 +462,7 @@ class Committer:
 
         batches = []
         for call, outgoing, credit in done.streams:
-            batch = OutputBatch([], self._without_timers(outgoing), stream=call)
+            batch = OutputBatch([], self._for_broker(outgoing), stream=call)
             if credit:
                 batch.on_confirmed = partial(self.queue_watch.add, credit)
             batches.append(batch)
@@ -472,7 +470,7 @@ class Committer:
 
     def _serve(self, requests: list[CallRequest]) -> None:
         def publish(outgoing: list[Outgoing]) -> None:
-            self._outputs.publish([OutputBatch([], self._without_timers(outgoing))])
+            self._outputs.publish([OutputBatch([], self._for_broker(outgoing))])
 
         serve(Serving(self._control, publish, self._callbacks.assignment()), requests)
 
@@ -483,12 +481,12 @@ class Committer:
         batches = [OutputBatch([call], outgoing.get(call.message.id, [])) for call in calls]
         self._outputs.publish(batches)
 
-    def _without_timers(self, committed: Sequence[Outgoing]) -> list[Outgoing]:
-        """Return the messages to publish now; the commit has stored the delayed ones as timers."""
-        undelayed = [message for message in committed if not message.delay]
-        if len(undelayed) < len(committed):
+    def _for_broker(self, committed: Sequence[Outgoing]) -> list[Outgoing]:
+        """Return the messages to publish now; the commit has stored timers and dead letters."""
+        due = [message for message in committed if message.is_for_broker]
+        if len(due) < len(committed):
             self._timers.expect(message.delay for message in committed if message.delay)
-        return undelayed
+        return due
 
     def _look_up(self, calls: list[ActiveCall]) -> None:
         verdict = self._duplicates.judge(self._without_other_arguments(calls))
@@ -509,7 +507,7 @@ class Committer:
         if not refusals.calls:
             return list(calls)
 
-        self._announce(refusals)
+        self._reply(refusals.replies)
         self._publish_each(refusals.calls, {})
         refused = set(map(id, refusals.calls))
         return [call for call in calls if id(call) not in refused]
@@ -526,12 +524,7 @@ class Committer:
             self._postpone(OutputBatch(later, []), self._duplicates.delayed_copies(later))
 
     def _refuse_late_sends(self, dropped: list[Outgoing]) -> None:
-        self._announce(refuse_late(self._control, dropped, self._worker))
-
-    def _announce(self, refusals: Refusals) -> None:
-        self._reply(refusals.replies)
-        if refusals.letters:
-            self._outputs.publish([OutputBatch([], refusals.letters)])
+        self._reply(refuse_late(self._control, dropped, self._worker).replies)
 
     def _postpone(self, batch: OutputBatch, copies: Sequence[Outgoing]) -> None:
         """Replace deliveries by timers."""
@@ -588,9 +581,7 @@ class Committer:
         self._mark_sent(_outbox_entries(calls))
         self._duplicates.release(call.message.id for call in calls)
 
-        requests = {
-            request.held.message.id: self._without_timers(request.outgoing) for request in held
-        }
+        requests = {request.held.message.id: self._for_broker(request.outgoing) for request in held}
         if full_queues:
             # The main thread must first stop consuming, or the broker would deliver further calls.
             self._callbacks.post(partial(self._publish_each, calls, requests))

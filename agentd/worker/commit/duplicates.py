@@ -99,8 +99,8 @@ class Duplicates:
 
             verdict.ended.append(call)
             if call.redelivered:  # else there is another delivery, whose worker sends them
-                # Earlier releases left retries in the outbox; the scheduler makes them timers.
-                unsent = [sent.as_resent() for sent in known.outgoing if not sent.delay]
+                # Earlier releases left retries and dead letters in the outbox, for the scheduler.
+                unsent = [sent.as_resent() for sent in known.outgoing if sent.is_for_broker]
                 verdict.unsent[call.message.id] = unsent
 
         return left

@@ -13,7 +13,7 @@ the committer leases the calls that `late` returns.
 
 import threading
 from collections import Counter, deque
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -116,14 +116,13 @@ class Outputs:
         on_error: Callable[[str], None],
         on_waits: Callable[[list[QueueWait]], None],
         on_diverted: Callable[[list[Output]], None],
-        late_queues: Callable[[], Collection[QueueName]] = frozenset,
     ) -> None:
         """`on_waits` gets `waits` when their queues or sockets change.
 
         `on_error` gets why messages wait for the broker, and an empty text when none does any more.
 
         `on_diverted` gets the outputs to store as timers; call `confirm_diverted` afterwards.
-        Neither may block. Messages for `late_queues` wait without an attempt.
+        Neither may block.
         """
         self._broker = control.broker
         self._clock = control.clock
@@ -131,7 +130,6 @@ class Outputs:
         self._on_error = on_error
         self._on_waits = on_waits
         self._on_diverted = on_diverted
-        self._late_queues = late_queues
         self._cyclic: set[SenderWait] = set()
         self._lock = threading.Lock()
         self._open: set[OutputBatch] = set()
@@ -161,9 +159,8 @@ class Outputs:
                     self._follow_streams(batch)
             self._open.update(batches)
 
-            late = self._late_queues()
-            if self._lines or late:
-                self._wait([o for o in outputs if _part(o) in self._lines or o[1].queue in late])
+            if self._lines:
+                self._wait([output for output in outputs if _part(output) in self._lines])
                 outputs = [output for output in outputs if _part(output) not in self._lines]
                 self._report_waits()
 
@@ -302,11 +299,6 @@ class Outputs:
 
     def _publish_next(self, backlog: _QueueBacklog) -> None:
         """Publish the first messages of a backlog."""
-        queue, _ = backlog.part
-        if queue in self._late_queues():
-            backlog.refusals += 1
-            _later(backlog.pause, partial(self._publish_next, backlog))
-            return
         with self._lock:
             outputs = [
                 backlog.waiting.popleft() for _ in range(min(backlog.offer, len(backlog.waiting)))

@@ -25,8 +25,6 @@ class Refusals(Struct):
     """What is left to do for refused sends, whose failures are on record."""
 
     calls: list[ActiveCall] = []
-    letters: list[Outgoing] = []
-    """They are in the outbox."""
     replies: list[tuple[Message, Answer]] = []
 
 
@@ -109,6 +107,5 @@ def _record(control: Control, sends: Sequence[Outgoing], reason: str, worker: st
         )
         refusals.replies.append((message, answer))
 
-    won = traffic.recorder.commit(list(failures.values())).won
-    refusals.letters = [failures[id_].outgoing[0] for id_ in sorted(won)]
+    traffic.recorder.commit(list(failures.values()))
     return refusals

@@ -60,6 +60,8 @@ LEAST_FREE = 1024 * 1024
 
 _PAGE = 200
 """Messages read at once when listing a queue."""
+_DRAINED = 250
+"""Messages that `drain` passes on at once; other writers wait meanwhile."""
 
 
 class EmbeddedBroker:
@@ -235,6 +237,26 @@ class EmbeddedBroker:
         """Move ready messages, as many as the target accepts, and return how many."""
         self._catch_up()
         return self._writer.call(lambda tx: acts.move(tx, source, target, ids, limit))
+
+    def drain(
+        self,
+        queue: QueueName,
+        keep: Callable[[list[Message]], None],
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
+    ) -> int:
+        """Pass ready messages to `keep`, in the transactions that delete them."""
+        self._catch_up()
+        total = 0
+        while size := min(_DRAINED, limit - total) if limit else _DRAINED:
+            count = self._writer.call(
+                partial(acts.drain, name=queue, keep=keep, ids=ids, limit=size)
+            )
+            total += count
+            if count < size:
+                break
+        return total
 
     def delete(self, queue: QueueName, *, if_empty: bool = True) -> bool:
         """Delete a queue; with `if_empty` refuse (return False) while it holds messages."""

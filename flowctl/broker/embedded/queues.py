@@ -1,9 +1,11 @@
 """Operations on whole queues of the embedded broker."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+
+from msgspec.structs import replace
 
 from flowctl.broker.base import QueueSpec
-from flowctl.broker.embedded.file import READY
+from flowctl.broker.embedded.file import READY, show
 from flowctl.broker.embedded.rows import (
     Transaction,
     as_json,
@@ -14,6 +16,7 @@ from flowctl.broker.embedded.rows import (
 )
 from flowctl.errors import PublishFailed, QueueMismatch
 from flowctl.model.addresses import QueueName
+from flowctl.model.calls.messages import Message
 
 CHUNK = 10_000
 """Maximum messages removed in one transaction, so that other writers do not wait long."""
@@ -98,6 +101,28 @@ def move(
     if room < len(chosen):
         raise PublishFailed(dict.fromkeys(_message_ids(tx, chosen[room:]), "full"))
     return room
+
+
+def drain(
+    tx: Transaction,
+    name: QueueName,
+    keep: Callable[[list[Message]], None],
+    ids: Sequence[str] | None,
+    limit: int,
+) -> int:
+    """Pass the oldest ready messages to `keep`, then remove them and return their number."""
+    if not (chosen := _choose(tx, tx.find(name).id, ids, limit)):
+        return 0
+
+    stored = tx.execute(
+        "SELECT m.deliveries, c.properties, c.body FROM message m JOIN content c ON c.id = m.id"
+        " WHERE m.id IN (SELECT value FROM json_each(?)) ORDER BY m.seq, m.id",
+        (as_json(chosen),),
+    )
+    # If a consumer has had a message, its call may have run.
+    shown = ((deliveries, show(properties, body)) for deliveries, properties, body in stored)
+    keep([replace(message, again=True) if had else message for had, message in shown])
+    return discard(tx, chosen)
 
 
 def delete(tx: Transaction, name: QueueName, if_empty: bool) -> bool:

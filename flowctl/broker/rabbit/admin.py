@@ -153,6 +153,13 @@ def move(
     return moved
 
 
+def drain(queue: QueueName, keep: Forward, ids: Collection[str] | None, limit: int) -> Script[int]:
+    """Do as `move`, unless another application has taken the name of a former queue."""
+    if not (yield from depth_of(queue)).ready or (yield from is_foreign(queue)):
+        return 0
+    return (yield from move(queue, keep, ids, limit))
+
+
 def chunk_after(size: float) -> int:
     """Return how many messages of this average size are moved between two confirms.
 

@@ -14,6 +14,7 @@ from contextlib import suppress
 from functools import partial
 from threading import Event
 from typing import Any
+lazy from concurrent.futures import ThreadPoolExecutor
 
 from msgspec.structs import replace
 
@@ -32,7 +33,7 @@ from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.majority import MajorityWatch
 from flowctl.broker.rabbit.ordered_queues import OrderedQueues
 from flowctl.broker.rabbit.publish import PendingMessage, Publisher, encode_messages
-from flowctl.broker.rabbit.read import forward_properties
+from flowctl.broker.rabbit.read import forward_properties, readable_message
 from flowctl.broker.rabbit.received import take_received
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, ReplySender
 from flowctl.broker.rabbit.topology import Topology, adopt, declare
@@ -336,6 +337,27 @@ class RabbitBroker:
 
         selected = None if ids is None else set(ids)
         return self._run(admin.move(source, forward, selected, limit), LONG_ANSWER)
+
+    def drain(
+        self,
+        queue: QueueName,
+        keep: Callable[[list[Message]], None],
+        *,
+        ids: Sequence[str] | None = None,
+        limit: int = 0,
+    ) -> int:
+        """Pass ready messages to `keep` and delete them; they may have been delivered before."""
+
+        def keep_all(chosen: Sequence[Delivered]) -> None:
+            messages = (readable_message(raw.properties, raw.body) for raw in chosen)
+            keep([replace(message, again=True) for message in messages])
+
+        selected = None if ids is None else set(ids)
+        with ThreadPoolExecutor(1, "drain") as pool:
+            script = admin.drain(
+                queue, lambda chosen: pool.submit(keep_all, chosen), selected, limit
+            )
+            return self._run(script, LONG_ANSWER)
 
     def delete(self, queue: QueueName, *, if_empty: bool = True) -> bool:
         """Delete a queue; with `if_empty` refuse (return False) while it holds messages.

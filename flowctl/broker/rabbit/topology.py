@@ -10,7 +10,7 @@ from typing import Any
 
 from pika.exceptions import ChannelClosedByBroker
 
-from flowctl.broker.base import REGISTERED_AFTER, QueueSpec, split_by_urgency
+from flowctl.broker.base import REGISTERED_AFTER, QueueSpec
 from flowctl.broker.properties import MAX_SHORT
 from flowctl.broker.rabbit.arguments import (
     DUE,
@@ -84,9 +84,7 @@ def declare(specs: Sequence[QueueSpec], *, by_network: bool = False) -> Script[N
     if len(specs) < MANY_QUEUES:
         fresh |= yield from _declare_queues(specs, errors, by_network=by_network)
     else:
-        urgent, deferrable = split_by_urgency(specs)
-        ordered = urgent + deferrable
-        shares = [ordered[first::CHANNELS] for first in range(CHANNELS)]
+        shares = [specs[first::CHANNELS] for first in range(CHANNELS)]
         scripts = [_declare_queues(share, errors, by_network=by_network) for share in shares]
         fresh |= any((yield from together(scripts)))
 

@@ -8,7 +8,7 @@ from typing import Any
 from msgspec import UNSET, Struct, UnsetType, field, structs
 
 from flowctl.errors import InvalidInput
-from flowctl.model.addresses import NO_QUEUE, QueueName
+from flowctl.model.addresses import NO_QUEUE, QueueName, is_parked
 from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.portable.formats.masked_originals import ORIGINAL
@@ -463,6 +463,11 @@ class Outgoing(Struct, frozen=True, kw_only=True):
     delay: float = 0.0
     restart_failed: bool | UnsetType = UNSET
     """Only for a send of a function with this option; the commit of the sender applies it."""
+
+    @property
+    def is_for_broker(self) -> bool:
+        """Whether it is published after its commit, and not stored as a timer or parked."""
+        return not (self.delay or is_parked(self.queue))
 
     def as_repeat(self) -> Outgoing:
         """Return it flagged as a repeat: its receiver first checks whether the call was done."""

@@ -21,7 +21,7 @@ lazy from flowctl.output.render.calls import call_tables as traffic_views
 lazy from flowctl.services.queues import (
     backlog_tags,
     hidden_messages,
-    orphaned_queues,
+    left_queues,
     queues,
     trash,
 )
@@ -80,7 +80,7 @@ def _queue(control: Control, name: str, *, with_messages: bool = True) -> Sheet:
     full = queues.find(control, name)
     rows = [listed for listed in queues.list_queues(control) if listed.name == full]
     (row,) = blocked_messages.explain_queues(
-        control, rows or [QueueRow(full, "", orphaned_queues.LEFT, full)]
+        control, rows or [QueueRow(full, "", left_queues.LEFT, full)]
     )
 
     tags = backlog_tags.count(control, row)

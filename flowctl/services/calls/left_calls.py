@@ -15,14 +15,14 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import REMOVED
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
-lazy from flowctl.services.queues import orphaned_queues
+lazy from flowctl.services.queues import left_queues
 
 
 def filters(control: Control, of_failures: CallFilter) -> list[CallFilter]:
     """Return the filter for such calls beside these failures, unless there can be none."""
     # No index separates them from other cancelled calls, of which a purge can leave millions.
     with suppress(StateDenied):
-        if orphaned_queues.may_exist(control, of_failures.network):
+        if left_queues.may_exist(control, of_failures.network):
             return [replace(of_failures, status=(CallStatus.CANCELLED,), is_left_behind=True)]
     return []
 

@@ -14,16 +14,7 @@ from flowctl.model.calls.messages import (
     Message,
 )
 from flowctl.services.control import Control
-lazy from flowctl.services import waiting
-lazy from flowctl.services.queues import queues, stored_calls
 lazy from flowctl.services.repairs import repeating
-
-LETTER_TIMEOUT = 15.0
-"""Seconds to wait for a dead letter.
-
-If its worker has died, the scheduler publishes it after five seconds.
-"""
-_UNSENT_REMEDY = "try again when a scheduler runs: see flowctl status"
 
 
 def of_calls(control: Control, calls: Sequence[Call]) -> dict[str, Message]:
@@ -53,25 +44,8 @@ class DeadLetters(NamedTuple):
 
 
 def read(control: Control, dead: QueueName, expected_ids: Set[str]) -> DeadLetters:
-    """Return all letters in a queue of dead letters.
-
-    A failure is recorded before its dead letter is published, so this waits for the expected
-    letters that are still in the outbox.
-
-    Raises:
-        TimedOut: an expected letter has not reached the queue.
-    """
-
-    def check() -> waiting.ConditionState:
-        unsent = late_ids & stored_calls.unsent_owners(control, [dead]).keys()
-        sentence = f"the dead letter of {min(unsent, default='')} has not reached its queue"
-        return waiting.ConditionState(not unsent, sentence, _UNSENT_REMEDY)
-
-    # First the outbox: a message that is not there any more is in the queue.
-    late_ids = expected_ids & stored_calls.unsent_owners(control, [dead]).keys()
-    letters = queues.all_messages(control, dead)
-    if late_ids := late_ids - {letter.id for letter in letters}:
-        waiting.until(check, control.clock, timeout=LETTER_TIMEOUT)
-        letters = queues.all_messages(control, dead)
-    by_id: dict[str, Message] = {letter.id: letter for letter in letters}
-    return DeadLetters(by_id, Counter(letter.id for letter in letters))
+    """Return the dead letters of these calls."""
+    letters = control.store.traffic.parked.letters(expected_ids)
+    return DeadLetters(
+        {id_: sent.message for id_, sent in letters.items()}, Counter(letters.keys())
+    )

@@ -33,6 +33,7 @@ class CachedFlows(Struct, frozen=True, kw_only=True):
     owners: dict[QueueName, tuple[str, str]]
     """The same for all queues, including those of dead letters."""
     queues: tuple[QueueSpec, ...]
+    """The queues at the broker."""
     priorities: dict[QueueName, tuple[str, ...]] = {}
     """The priorities that have a separate queue, by queue."""
     switches: Switches = {}

@@ -51,7 +51,7 @@ class SnapshotReader:
         if self._taken is not None and now - self._taken[0] < self._good_for:
             return self._taken[1]
         model = self._flow_cache.fresh()
-        cached = self._fleet_cache.read(len(model.queues))
+        cached = self._fleet_cache.read(len(model.owners))
         current = Snapshot(model, cached.fleet, *self._queues(model, cached), cached.reading)
         self._taken = now, current
         return current

@@ -1,12 +1,15 @@
 """Creates, migrates, checks, dumps, loads and drops the state database."""
 
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from flowctl.errors import StateDenied
+from flowctl.base.clock import OutageWait, during_outage
+from flowctl.errors import BrokerUnavailable, Denied, StateDenied
 from flowctl.services.control import Control
 from flowctl.state import schema
+lazy from flowctl.services.queues import parking
 lazy from flowctl.services.values import collection, transfers
 
 
@@ -69,7 +72,13 @@ def migrate(control: Control) -> list[str]:
             f"account {account.name} cannot migrate the database",
             remedy="connect as the owner of the tables",
         )
-    return list(control.store.migrate())
+
+    applied = list(control.store.migrate())
+    if applied and present:
+        # The scheduler does it too, but a user may retry failures before one runs.
+        with suppress(BrokerUnavailable, Denied), during_outage(OutageWait.NONE):
+            parking.park_leftovers(control)
+    return applied
 
 
 def check(control: Control) -> str:

@@ -13,7 +13,7 @@ lazy from flowctl.base.text import environments
 lazy from flowctl.services import change_log
 lazy from flowctl.services.access import former_rights
 lazy from flowctl.services.networks import networks, unfinished_removals
-lazy from flowctl.services.queues import backlog, orphaned_queues, queues
+lazy from flowctl.services.queues import backlog, left_queues, queues
 
 _WORKER_TIMEOUT = 120.0
 """Seconds to wait for the workers of the deleted copies, which finish their running calls."""
@@ -97,10 +97,10 @@ def _delete_queues(control: Control, network: str) -> None:
     Some remain after an interruption, or return with a worker that reconnects. RabbitMQ lists no
     queues, and the events were purged, so the names come from the history.
     """
-    names = {row.name for row in orphaned_queues.rows(control, network, ())}
+    names = {row.name for row in left_queues.rows(control, network, ())}
     for page in change_log.pages(control, network):
         for change in (change for entry in page for change in entry.differences):
-            names.update(orphaned_queues.of_object(network, change.kind, change.name))
+            names.update(left_queues.of_object(network, change.kind, change.name))
     queues.throw_all(control, sorted(names))  # an account deletes messages only in the trash
     trash = (trash.queue for trash in control.store.journal.trash())
     names.update(queue for queue in trash if network_of(queue) == network)

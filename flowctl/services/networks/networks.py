@@ -13,7 +13,7 @@ from flowctl.services.control import Control
 from flowctl.services.object_names import missing_network
 lazy from flowctl.services import change_log
 lazy from flowctl.services.networks import renamed_queues, rollout_ends
-lazy from flowctl.services.queues import backlog, orphaned_queues, queues, stored_calls
+lazy from flowctl.services.queues import backlog, left_queues, queues, stored_calls
 
 
 def list_networks(control: Control) -> list[Network]:
@@ -76,7 +76,7 @@ def delete(
     names = queues.of_topology(topology(control, name))
     if purge:
         check_deletable(control, name, together)
-        orphans = [row.name for row in orphaned_queues.rows(control, name, names)]
+        orphans = [row.name for row in left_queues.rows(control, name, names)]
         names += queues.count_waiting(control, orphans)
         names += renamed_queues.former_queues(control, name, names)
         # First, because this can be undone: if the command is interrupted here, the network still
@@ -109,7 +109,7 @@ def delete(
     if purge:
         gone = gone | {"queue": queues.delete_all(control, names)}
     else:
-        orphaned_queues.record(control, _nonempty_queues(control, names))
+        left_queues.record(control, _nonempty_queues(control, names))
     return gone
 
 

@@ -16,15 +16,17 @@ from flowctl.errors import PublishFailed, Unavailable
 from flowctl.model.addresses import (
     QueueName,
     SocketName,
+    dead_queue,
+    is_parked,
     name_in_prefix,
     network_of,
-    parked_queue,
     processor_of,
     processor_queue_prefix,
     queue_of,
     queue_prefix,
     socket_of,
     split_queue,
+    unroutable_queue,
 )
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId
@@ -34,7 +36,7 @@ from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
 from flowctl.services.object_names import words
 lazy from flowctl.services.access.accounts import follow_processor
-lazy from flowctl.services.queues import backlog, queues
+lazy from flowctl.services.queues import backlog, parking, queues
 
 GRACE_PERIOD = timedelta(minutes=10)
 """After this time nothing in an old queue is unacknowledged.
@@ -69,15 +71,17 @@ def follow(
         return 0
     flows = control.store.flows
     sockets = flows.sockets()
-    present = {spec.name: spec for spec in queues.specs_of(sockets, flows.plugs())}
-    for name in [parked_queue(network.name) for network in flows.networks()]:
-        present[name] = QueueSpec(name=name)
+    parked = [dead_queue(socket.queue) for socket in sockets]
+    parked += [unroutable_queue(network.name) for network in flows.networks()]
+    present = {name: QueueSpec(name=name) for name in parked}
+    present |= {spec.name: spec for spec in queues.specs_of(sockets, flows.plugs())}
     former = {
         old: (name, at)
         for old, (name, at) in history.former(present).items()
         if old in kept or is_followed(at)
     }
     depths = backlog.depths(control, former)
+    depths = {old: depth for old, depth in depths.items() if depth.total or not is_parked(old)}
     kept.clear()
     kept.update(() if can_delete else depths)
 
@@ -112,6 +116,8 @@ def follow_changes(control: Control, changes: Changes) -> None:
     """Let messages and callers follow the names that the changes of a recipe may have replaced."""
     if changes.names or any(change.action == "remove" for change in changes.changes):
         follow_soon(control)
+    if any(change.action == "add" for change in changes.changes):
+        parking.return_soon(control, changes.network)
     if homes := sorted({processor_of(SocketName(name)) for name in moves(changes).values()}):
         for processor in homes:
             follow_processor(control, changes.network, processor)
@@ -228,7 +234,7 @@ def _move(
     reach("plug.renamed")
 
     if depth.ready or depth.delayed or depth.held:
-        queues.declare(control, [new])
+        queues.ensure(control, [new.name])
         delayed = backlog.move_delayed(control, old, new.name) if new.max_length else 0
         if delayed and not (depth.ready or depth.held):
             return delayed

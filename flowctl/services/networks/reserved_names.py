@@ -14,10 +14,10 @@ from flowctl.model.addresses import (
     is_dead,
     is_trash,
     network_of,
-    parked_queue,
     processor_of,
     socket_of,
     socket_queue,
+    unroutable_queue,
 )
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import leaves_network, plug_queue
@@ -70,7 +70,7 @@ def _other_use(queue: QueueName, temporary: Collection[QueueName]) -> str:
         return "the trash"
     if queue in temporary:
         return "messages of a queue that is being replaced"
-    if queue == parked_queue(network_of(queue)):
+    if queue == unroutable_queue(network_of(queue)):
         return "messages of removed plugs"
 
     is_own = network_of(queue) == _OWN_NETWORK and processor_of(socket_of(queue)) in _OWN_QUEUES

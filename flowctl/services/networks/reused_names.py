@@ -16,7 +16,7 @@ from flowctl.model.addresses import QueueName, socket_name
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.services.control import Control
-lazy from flowctl.services.queues import orphaned_queues, queues
+lazy from flowctl.services.queues import left_queues, queues
 
 _WORKER_TIMEOUT = 30.0
 """Seconds to wait for the workers of the deleted network, which finish their running calls."""
@@ -95,9 +95,9 @@ def _await_workers(control: Control, network: str) -> None:
 
 def _queues(control: Control, spec: NetworkSpec) -> list[QueueName]:
     """Return the queues under a name; RabbitMQ lists none, so those of `spec` are added."""
-    names = {row.name for row in orphaned_queues.rows(control, spec.name, ())}
+    names = {row.name for row in left_queues.rows(control, spec.name, ())}
     for kind, name in _objects(spec):
-        names.update(orphaned_queues.of_object(spec.name, kind, name))
+        names.update(left_queues.of_object(spec.name, kind, name))
     return sorted(names)
 
 

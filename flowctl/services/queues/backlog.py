@@ -1,7 +1,8 @@
 """The backlog: counts, lists, moves and ends the messages of queues.
 
 The messages of one queue wait in several storages (`storages.py`): ready messages at the broker,
-and delayed messages and held calls in the database.
+and delayed messages, held calls and parked messages in the database. Dead letters and the trash
+are never at the broker.
 
 Other services read and change waiting messages only through this module, so that no service misses
 a storage. Calls end when their messages are deleted, and are reopened when these leave the trash.
@@ -9,22 +10,31 @@ a storage. Calls end when their messages are deleted, and are reopened when thes
 `ids` None means all messages. Except in `peek`, `limit` 0 means no limit.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 
 from msgspec import structs
 
 from flowctl.broker.base import Depth, Envelope, QueuePosition
 from flowctl.errors import NotFound, PublishFailed, StateDenied
-from flowctl.model.addresses import QueueName, is_dead, is_trash, network_of, queue_of
+from flowctl.model.addresses import QueueName, is_parked, network_of, queue_of
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.networks.naming import resolve_target
 from flowctl.services.control import Control
-from flowctl.services.queues.storages import BrokerMessages, DelayedMessages, Storage
+from flowctl.services.queues.storages import FULL_PAUSE as FULL_PAUSE
+from flowctl.services.queues.storages import (
+    BrokerMessages,
+    DelayedMessages,
+    Move,
+    ParkedMessages,
+    Storage,
+)
+from flowctl.services.queues.storages import publish_stored as publish_stored
 lazy from flowctl.services.queues import storages, unrun_calls
 
-FULL_PAUSE = 0.5
-"""Seconds between attempts at a full queue."""
+_WITH_PARKED = (ParkedMessages, DelayedMessages)
+"""The storages of the queues that `is_parked`; delayed messages in the trash stay timers."""
 
 
 def depths(control: Control, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
@@ -49,10 +59,13 @@ def _sum_depths(
     totals: dict[QueueName, Depth] = {}
     if not names:
         return totals
+    live = [name for name in names if not is_parked(name)]
     for kind in kinds:
+        if not (stored := names if kind in _WITH_PARKED else live):
+            continue
         # An account that may only call reads neither held calls nor joins.
         with suppress(StateDenied):
-            for name, depth in kind(control).depths(names).items():
+            for name, depth in kind(control).depths(stored).items():
                 totals[name] = totals[name] + depth if name in totals else depth
     return totals
 
@@ -81,7 +94,7 @@ def peek(control: Control, queue: QueueName, *, limit: int = 50, offset: int = 0
         NotFound: there is no such queue.
     """
     messages: list[Message] = []
-    for storage in _storages(control):
+    for storage in _storages_to_read(control, [queue]):
         of_storage: list[Message] = []
         with _unless_stored(control, queue):
             of_storage = storage.peek(queue, limit - len(messages), offset)
@@ -108,9 +121,15 @@ def browse(control: Control, queue: QueueName) -> Iterator[list[Message]]:
     Raises:
         NotFound: there is no such queue.
     """
-    for storage in _storages(control):
+    for storage in _storages_to_read(control, [queue]):
         with _unless_stored(control, queue):
             yield from storage.pages(queue)
+
+
+def browse_held_and_delayed(control: Control, queue: QueueName) -> Iterator[list[Message]]:
+    """Yield those of the messages of `browse` that are neither ready nor parked."""
+    for kind in (storages.LeftMessages, storages.HeldMessages, DelayedMessages):
+        yield from kind(control).pages(queue)
 
 
 def locate(control: Control, call_id: str, queues: Iterable[QueueName]) -> QueuePosition | None:
@@ -119,8 +138,10 @@ def locate(control: Control, call_id: str, queues: Iterable[QueueName]) -> Queue
     Returns None if it is in none, or a worker has it.
     """
     names = list(queues)
-    for storage in reversed(_storages(control)):  # in the order in which a message moves
-        if position := storage.locate(call_id, names):
+    live = [name for name in names if not is_parked(name)]
+    # In the order in which a message moves.
+    for storage in reversed(_storages_to_read(control, names)):
+        if position := storage.locate(call_id, live if type(storage) is BrokerMessages else names):
             return position
     return None
 
@@ -146,39 +167,36 @@ def move(
 ) -> int:
     """Move messages (all, the first `limit`, or those named) and return how many.
 
-    Delayed messages stay delayed.
+    Delayed messages stay delayed. Calls end when their messages move to the trash.
 
     Raises:
         NotFound: one of the queues does not exist.
-        PublishFailed: the target is full, and only some messages were moved. Those from the trash
+        PublishFailed: the target is full, and only some messages were moved. Parked messages
             wait for room.
     """
-    if _is_requested(control) or not _is_return(control, source, target):
-        return _move(control, source, target, ids, limit)
+    chosen = Move(source, target, ids, limit)
+    if is_requested(control):
+        return storages.RequestedMessages(control).move(chosen)
 
-    pages = _selected_pages(control, source, ids, limit)
-    # First, so that no worker receives a message whose call counts as ended.
-    returning = _returning_ids(control, source, target, pages)
-    control.store.traffic.retries.restore(returning)
+    if is_parked(target):
+        with unrun_calls.Endings(control, target) as endings:
+            return _move(control, chosen, lambda storage, part: storage.park(part, endings))
 
-    try:
-        return _move(control, source, target, ids, limit)
-    except (NotFound, PublishFailed) as error:
-        if not is_trash(source):
-            raise
-        if isinstance(error, NotFound) or not error.is_full:
-            end_trashed(control, source)
-            raise
+    if _has_consumer(control, source):
+        return _move(control, chosen, lambda storage, part: storage.move(part))
+    return _move(control, chosen, partial(_bring_back, control))
 
-    move_when_room(control, source, target, returning)
-    return len(returning)
+
+def unpark(control: Control, queue: QueueName) -> int:
+    """Send the parked messages of a queue that has a consumer again; return their number."""
+    return ParkedMessages(control).move(Move(queue, queue))
 
 
 def move_delayed(control: Control, source: QueueName, target: QueueName) -> int:
     """Move the delayed messages of a queue; they need no room until they are due."""
-    if _is_requested(control):
+    if is_requested(control):
         return 0
-    return DelayedMessages(control).move(source, target, None, 0)
+    return DelayedMessages(control).move(Move(source, target))
 
 
 def expect(control: Control, target: QueueName, messages: Iterable[Message]) -> None:
@@ -187,45 +205,27 @@ def expect(control: Control, target: QueueName, messages: Iterable[Message]) -> 
     control.store.traffic.runs.expect(outgoing)
 
 
-def _selected_pages(
-    control: Control, queue: QueueName, ids: Sequence[str] | None, limit: int
-) -> Iterable[list[Message]]:
-    """Return the messages that `move` takes, in batches."""
-    if ids is None:
-        return [peek(control, queue, limit=limit)] if limit else browse(control, queue)
-    named = set(ids)
-    messages = (message for page in browse(control, queue) for message in page)
-    return [[message for message in messages if message.id in named][: limit or None]]
+def _bring_back(control: Control, storage: Storage, chosen: Move) -> int:
+    """Move messages whose calls may have ended, to wait again.
 
-
-def _returning_ids(
-    control: Control, source: QueueName, target: QueueName, pages: Iterable[list[Message]]
-) -> list[str]:
-    """Return the IDs of messages that are about to move, and `expect` them.
-
-    Messages whose key was sent again since are deleted instead, as are those in the trash whose
-    calls a copy has finished.
+    Those that `outdated_ids` names are deleted instead.
     """
-    ids: list[str] = []
+    if isinstance(storage, ParkedMessages):
+        return storage.move(chosen)
+
     replaced: list[str] = []
-
-    for page in pages:
-        keyed = {message.id: message.sent_at for message in page if message.keyed}
-        outdated = control.store.traffic.retries.find_sent_again(keyed) if keyed else set()
-        if is_trash(source):
-            outdated |= control.store.traffic.retries.find_finished(
-                [message.id for message in page]
-            )
-
+    for page in storages.chosen_pages(storage, chosen):
+        outdated = storages.outdated_ids(control, chosen.source, page)
+        replaced += outdated
         returning = [message for message in page if message.id not in outdated]
-        expect(control, target, returning)
-        ids += [message.id for message in returning]
-        # An ID for each copy, because a broker removes only one message for it.
-        replaced += [message.id for message in page if message.id in outdated]
+
+        # First, so that no worker receives a message whose call counts as ended.
+        expect(control, chosen.target, returning)
+        control.store.traffic.retries.restore([message.id for message in returning])
 
     if replaced:
-        delete(control, source, replaced)
-    return ids
+        storage.delete(chosen.source, replaced)
+    return storage.move(chosen)
 
 
 def wait_for_room(control: Control, refused: Sequence[Outgoing]) -> None:
@@ -233,50 +233,25 @@ def wait_for_room(control: Control, refused: Sequence[Outgoing]) -> None:
     control.store.timers.add([structs.replace(sent, delay=FULL_PAUSE) for sent in refused])
 
 
-def move_when_room(
-    control: Control, source: QueueName, target: QueueName, ids: Collection[str]
-) -> None:
-    """Move messages to a queue that is full; see `wait_for_room`."""
-    named = set(ids)
-    refused = [
-        Outgoing(queue=target, message=message).as_repeat()
-        for page in control.broker.browse(source)
-        for message in page
-        if message.id in named
-    ]
-    wait_for_room(control, refused)
-    for outgoing in refused:
-        control.broker.remove(source, outgoing.message.id)
-    control.store.timers.move(source, target, ids=sorted(named))
-
-
-def _is_return(control: Control, source: QueueName, target: QueueName) -> bool:
-    """Return whether messages move from the trash or a queue without a consumer, to wait again."""
-    if is_trash(target) or is_dead(source) or is_dead(target):
+def _has_consumer(control: Control, queue: QueueName) -> bool:
+    if is_parked(queue):
         return False
     flows = control.store.flows
-    network = network_of(source)
+    network = network_of(queue)
     consumed = {socket.queue for socket in flows.sockets(network)}
     consumed |= {plug.queue for plug in flows.plugs(network)}
-    return source not in consumed
+    return queue in consumed
 
 
-def _move(
-    control: Control, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
-) -> int:
+def _move(control: Control, chosen: Move, move_from: Callable[[Storage, Move], int]) -> int:
+    source, _, _, limit = chosen
     count = 0
-    for storage in _storages(control):
+    for storage in _storages(control, [source]):
         with _unless_stored(control, source, has_found=count > 0):
-            count += storage.move(source, target, ids, limit - count if limit else 0)
+            count += move_from(storage, chosen._replace(limit=limit and limit - count))
         if limit and count >= limit:
             break
     return count
-
-
-def end_trashed(control: Control, trash: QueueName) -> None:
-    """End the calls of the messages that were moved to a queue of the trash."""
-    if not _is_requested(control):
-        unrun_calls.end_purged(control, trash, browse(control, trash))
 
 
 def delete(control: Control, queue: QueueName, ids: Sequence[str] | None = None) -> int:
@@ -287,26 +262,17 @@ def delete(control: Control, queue: QueueName, ids: Sequence[str] | None = None)
     """
     count = 0
     # Against the order of running: a message that moves on meanwhile is found in its next storage.
-    for storage in reversed(_storages(control)):
+    for storage in reversed(_storages(control, [queue])):
         with _unless_stored(control, queue, has_found=count > 0):
             count += storage.delete(queue, ids)
     return count
-
-
-def forget_letter(control: Control, dead: QueueName, call_id: str, copies: int) -> None:
-    """Delete the dead letter of a call that the caller has ended, or has sent again.
-
-    Count its `copies` before the call is sent: a new failure adds a dead letter that must stay.
-    """
-    for _ in range(max(copies, 1)):
-        control.broker.remove(dead, call_id)
 
 
 def delete_queues(control: Control, queues: Iterable[QueueName]) -> int:
     """Delete queues with their messages; return how many there were."""
     names = list(queues)
     count = control.broker.delete_all(names)
-    for storage in _storages(control):
+    for storage in _storages(control, names):
         if not isinstance(storage, BrokerMessages):
             for name in storage.depths(names):
                 storage.delete(name, None)
@@ -345,13 +311,22 @@ def release_held(control: Control, ids: Sequence[str]) -> int:
     return count
 
 
-def _storages(control: Control) -> list[Storage]:
-    if _is_requested(control):
+def _storages(control: Control, queues: Sequence[QueueName]) -> list[Storage]:
+    """Return the storages in which the messages of these queues are changed."""
+    if is_requested(control):
         return [storages.RequestedMessages(control)]
-    return [kind(control) for kind in storages.IN_ORDER]
+    kinds = _WITH_PARKED if all(map(is_parked, queues)) else storages.IN_ORDER
+    return [kind(control) for kind in kinds]
 
 
-def _is_requested(control: Control) -> bool:
+def _storages_to_read(control: Control, queues: Sequence[QueueName]) -> list[Storage]:
+    """Return the same for reading; no account needs the scheduler to read parked queues."""
+    if all(map(is_parked, queues)):
+        return [kind(control) for kind in _WITH_PARKED]
+    return _storages(control, queues)
+
+
+def is_requested(control: Control) -> bool:
     """Return whether the broker passes requests to the scheduler, which reads all storages."""
     return bool(getattr(control.broker, "is_requested", False))
 

@@ -45,9 +45,7 @@ def limits(control: Control, management: str = "", timeout: float = _TIMEOUT) ->
         Unavailable: the management API does not answer, or refuses this user.
     """
     policies = RabbitAccounts(control.settings.broker, management, timeout).policies()
-    of_flowctl = queues.model_queue_names(control) | {
-        trash.queue for trash in control.store.journal.trash()
-    }
+    of_flowctl = queues.model_queue_names(control)
     limited: dict[tuple[str, str, bool], list[str]] = defaultdict(list)
     for policy in policies:
         if policy.queue not in of_flowctl:

@@ -4,16 +4,15 @@ Workers would drop those of cancelled calls and runs. A replay has done the work
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
 from itertools import chain
 
 from flowctl.base.text.formatting import plural
-from flowctl.errors import NotFound, Refused
+from flowctl.errors import Refused
 from flowctl.model.addresses import NO_QUEUE, QueueName, is_dead, network_of
-from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.runs import replayed_text
 from flowctl.services.control import Control
+from flowctl.services.queues.unrun_calls import cancelled_ids
 
 
 def letters_to_send(
@@ -87,9 +86,7 @@ def describe_left_out(
     if not is_dead(queue):
         return ""
 
-    letters: list[Message] = []
-    with suppress(NotFound):  # nothing was ever in the queue
-        letters = list(chain.from_iterable(control.broker.browse(queue)))
+    letters = chain.from_iterable(control.store.traffic.parked.pages(queue))
     chosen = [letter for letter in letters if not ids or letter.id.startswith(tuple(ids))]
     cancelled = cancelled_ids(control, network_of(target or queue), chosen)
 
@@ -112,9 +109,3 @@ def _remedy(letter: Message) -> str:
     if letter.canvas:  # the replay of a step lacks the later steps
         return f"`flowctl errors retry {letter.id}` names a remedy for such a step"
     return f"`flowctl replay {letter.id}` runs such a call again"
-
-
-def cancelled_ids(control: Control, network: str, messages: Sequence[Message]) -> set[str]:
-    """Return the IDs of the messages that workers of a network would drop."""
-    calls = [Cancellable.of_message(message, Recipient(network)) for message in messages]
-    return set(control.store.traffic.cancels.find_cancelled(calls)) if calls else set()

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from flowctl.model.addresses import QueueName, network_of, parked_queue, trashed_queue
+from flowctl.model.addresses import QueueName, network_of, trashed_queue, unroutable_queue
 from flowctl.model.calls.hidden_inputs import shown_message
 from flowctl.model.calls.messages import Message
 from flowctl.services.control import Control
@@ -12,8 +12,8 @@ lazy from flowctl.services.queues import unrun_calls
 def shown(control: Control, queue: QueueName, messages: Sequence[Message]) -> list[Message]:
     """Return messages of a queue without the inputs that their task or their senders hide."""
     waited_in = trashed_queue(queue)
-    is_parked = waited_in == parked_queue(network_of(waited_in))
-    origins = [(is_parked and message.origin) or waited_in for message in messages]
+    is_unroutable = waited_in == unroutable_queue(network_of(waited_in))
+    origins = [(is_unroutable and message.origin) or waited_in for message in messages]
     hides_input = {
         origin: unrun_calls.destination_of(control, origin).hide_input for origin in set(origins)
     }

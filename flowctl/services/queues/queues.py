@@ -7,11 +7,10 @@ declared, for all interfaces, workers and the scheduler.
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import chain, islice
 
 from msgspec import structs
 
-from flowctl.base.system.backoff import Backoff
-from flowctl.base.system.polling import poll
 from flowctl.base.text.environments import in_environment
 from flowctl.base.text.formatting import plural
 from flowctl.broker.base import Depth, QueueSpec
@@ -19,7 +18,6 @@ from flowctl.errors import (
     BrokerUnavailable,
     InvalidInput,
     NotFound,
-    PublishFailed,
     QueueMismatch,
     Refused,
 )
@@ -30,6 +28,7 @@ from flowctl.model.addresses import (
     dead_queue,
     has_socket,
     is_dead,
+    is_parked,
     is_trash,
     live_queue,
     named_queue,
@@ -53,13 +52,13 @@ from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
 from flowctl.services.queues.cancelled_runs import letters_to_send
-from flowctl.services.queues.letter_origins import origin_finder
-from flowctl.services.queues.orphaned_queues import LEFT
-lazy from flowctl.services import change_log, object_names, task_lookup
+from flowctl.services.queues.left_queues import LEFT
+lazy from flowctl.services import change_log, task_lookup
 lazy from flowctl.services.queues import (
     backlog,
+    dead_letters,
     hidden_messages,
-    orphaned_queues,
+    left_queues,
     trash,
     unrun_calls,
 )
@@ -67,16 +66,13 @@ lazy from flowctl.services.queues import (
 MOST_UNDOABLE = 2_000
 """The maximum number of message IDs that a move records to be undoable."""
 
-_PAUSES_FOR_HIDDEN_MESSAGES = Backoff(0.1, 1.0, factor=2.5)
-
 PAGE = 500
 """The size of the first page of messages."""
 
 
 def socket_specs(socket: Socket) -> list[QueueSpec]:
-    """Return how the queue of a socket and its dead letters are declared."""
-    dead = dead_queue(socket.queue)
-    return [QueueSpec.of(socket.queue, socket.spec.queue, dead), QueueSpec(name=dead)]
+    """Return how the queue of a socket is declared, and that for its expired messages."""
+    return _with_expired(QueueSpec.of(socket.queue, socket.spec.queue, dead_queue(socket.queue)))
 
 
 def plug_spec(plug: Plug) -> QueueSpec:
@@ -88,15 +84,27 @@ def plug_spec(plug: Plug) -> QueueSpec:
     return QueueSpec.of(plug.queue, plug.spec.queue, dead)
 
 
+def _with_expired(spec: QueueSpec) -> list[QueueSpec]:
+    """Return a queue, with the one to which the broker moves messages after a `ttl`."""
+    return [spec, QueueSpec(name=spec.dead_letter)] if spec.dead_letter else [spec]
+
+
 def specs_of(sockets: Iterable[Socket], plugs: Iterable[Plug]) -> list[QueueSpec]:
-    """Return how all queues of these sockets and plugs are declared."""
+    """Return how the broker's queues for these sockets and plugs are declared."""
     of_sockets = [spec for socket in sockets for spec in socket_specs(socket)]
-    return of_sockets + [plug_spec(plug) for plug in with_queue(plugs)]
+    of_plugs = [spec for plug in with_queue(plugs) for spec in _with_expired(plug_spec(plug))]
+    return list(dict.fromkeys(of_sockets + of_plugs))
+
+
+def names_of(sockets: Iterable[Socket], plugs: Iterable[Plug]) -> list[QueueName]:
+    """Return the names of all queues of these sockets and plugs, with their dead letters."""
+    of_sockets = [name for socket in sockets for name in (socket.queue, dead_queue(socket.queue))]
+    return of_sockets + [plug.queue for plug in with_queue(plugs)]
 
 
 def of_topology(topology: Topology) -> list[QueueName]:
     """Return the names of all queues of a network."""
-    return [spec.name for spec in specs_of(topology.sockets, topology.plugs)]
+    return names_of(topology.sockets, topology.plugs)
 
 
 def list_queues(control: Control, network: str = "") -> list[QueueRow]:
@@ -110,7 +118,7 @@ def list_queues(control: Control, network: str = "") -> list[QueueRow]:
 def every_queue(control: Control) -> list[QueueName]:
     """Return all queues in the order that users move messages: dead letters first, trash last."""
     names = {row.name for row in rows_of(control)}
-    names |= {row.name for row in orphaned_queues.rows(control, "", names)}
+    names |= {row.name for row in left_queues.rows(control, "", names)}
     names |= control.broker.depth([aside_queue(name) for name in names]).keys()
     names |= {trash.queue for trash in control.store.journal.trash()}
     return sorted(names, key=lambda name: (is_trash(name), not is_dead(name), name))
@@ -126,7 +134,7 @@ def list_with_orphans(control: Control, network: str = "") -> list[QueueRow]:
     """
     chosen = scope(control, network)
     rows = rows_of(control, chosen)
-    rows += orphaned_queues.rows(control, chosen, {row.name for row in rows})
+    rows += left_queues.rows(control, chosen, {row.name for row in rows})
     depths = backlog.depths(control, [row.name for row in rows])
     filled = [_with_depth(row, depths.get(row.name, Depth())) for row in rows]
     shown = [row for row in filled if row.role != LEFT or row.total]
@@ -203,7 +211,7 @@ def find(control: Control, requested: str, *, dead: bool = False) -> QueueName:
 
     known = [row.name for row in rows]
     is_unknown = not (by_full_name or by_socket_or_plug or queue in known)
-    if is_unknown and has_socket(name) and backlog.depths(control, [queue]):
+    if is_unknown and has_socket(name) and _exists(control, queue):
         return queue  # it still exists after the removal of its socket or plug
 
     short_name, suffix = split_socket(SocketName(name))  # `price`, or `price.dead`
@@ -216,6 +224,14 @@ def find(control: Control, requested: str, *, dead: bool = False) -> QueueName:
         requested,
         known,
     )
+
+
+def _exists(control: Control, queue: QueueName) -> bool:
+    """Return whether a queue that belongs to no socket or plug can be named."""
+    if is_trash(queue):
+        return any(trash.queue == queue for trash in control.store.journal.trash())
+    depths = backlog.depths(control, {queue, live_queue(queue)})
+    return live_queue(queue) in depths or bool(depths.get(queue, Depth()).total)
 
 
 def _has_name(row: QueueRow, name: str, *, dead: bool) -> bool:
@@ -292,10 +308,12 @@ def declare(control: Control, specs: Sequence[QueueSpec]) -> str:
 
 def ensure(control: Control, names: Iterable[QueueName]) -> None:
     """Declare those of these queues that belong to sockets and plugs."""
+    if not (selected := {name for name in names if not is_parked(name)}):
+        return
+
     flows = control.store.flows
-    selected = set(names)
-    specs = specs_of(flows.sockets(), flows.plugs())
-    declare(control, [spec for spec in specs if spec.name in selected])
+    specs = [spec for spec in specs_of(flows.sockets(), flows.plugs()) if spec.name in selected]
+    declare(control, [declared for spec in specs for declared in _with_expired(spec)])
 
 
 def purge(
@@ -441,7 +459,7 @@ def _move(
         letters = letters_to_send(
             control, network_of(target), read, named or (), limit, repeats_replays=is_dead(target)
         )
-        return send_again(control, source, target, letters)
+        return backlog.move(control, source, target, ids=[letter.id for letter in letters])
     if named is None and not limit:
         return move_all(control, source, target)
     return backlog.move(control, source, target, ids=named, limit=limit)
@@ -450,73 +468,14 @@ def _move(
 def return_letters(
     control: Control, dead: QueueName, letters: Iterable[Message]
 ) -> dict[QueueName, int]:
-    """Send dead letters back to where they came from and return how many went to each queue.
-
-    Each follows its plug to a new name. If the plug is gone, it goes to the queue of its socket.
-
-    Raises:
-        Refused: the socket is gone as well.
-    """
-    socket_queue = live_queue(dead)
-    present_origin = origin_finder(control, socket_queue)
-    letters_by_origin: dict[QueueName, list[Message]] = {}
-    for letter in letters:
-        letters_by_origin.setdefault(present_origin(letter.origin), []).append(letter)
-
-    present = model_queue_names(control)
-    if letters_by_origin and socket_queue not in present:
-        noun = object_names.words(control, network_of(dead)).socket
-        raise Refused(
-            f"the {noun} of {dead} was removed",
-            remedy=f"flowctl queue move {dead} QUEUE, or purge it",
-        )
-
-    ensure(control, [*letters_by_origin, socket_queue])
-    letters_by_target: dict[QueueName, list[Message]] = {}
-    for origin, group in letters_by_origin.items():
-        # The queue of a deleted plug may still exist, but has no consumer.
-        letters_by_target.setdefault(origin if origin in present else socket_queue, []).extend(
-            group
-        )
-
+    """Send dead letters back to where they came from and return how many went to each queue."""
+    ids_by_target: dict[QueueName, list[str]] = {}
+    for sent in dead_letters.return_queues(control, dead, letters):
+        ids_by_target.setdefault(sent.queue, []).append(sent.message.id)
     return {
-        target: send_again(control, dead, target, group)
-        for target, group in letters_by_target.items()
+        target: backlog.move(control, dead, target, ids=ids)
+        for target, ids in ids_by_target.items()
     }
-
-
-def send_again(
-    control: Control, dead: QueueName, target: QueueName, letters: Sequence[Message]
-) -> int:
-    """Send dead letters to a queue and return how many; those that do not fit wait for room."""
-    traffic = control.store.traffic
-    count = 0
-    ids: list[str] = [letter.id for letter in letters]
-    unsent_ids = ids
-    if not ids:
-        return 0
-
-    backlog.expect(control, target, letters)
-    # RabbitMQ hides some or all messages while another process reads the queue.
-    for _ in poll(_PAUSES_FOR_HIDDEN_MESSAGES, attempts=5):
-        if count:  # those that were sent may have failed again
-            ended = {call.id for call in traffic.calls.ended_calls(unsent_ids)}
-            unsent_ids = [name for name in unsent_ids if name not in ended]
-        else:  # first: an outcome of a call recorded as failed would be ignored
-            traffic.retries.reopen(ids)
-
-        try:
-            count += backlog.move(control, dead, target, ids=unsent_ids) if unsent_ids else 0
-        except PublishFailed as error:
-            if not error.is_full:
-                raise
-            backlog.move_when_room(control, dead, target, unsent_ids)
-            return len(ids)
-
-        if count >= len(ids) or not unsent_ids:
-            break
-
-    return count
 
 
 def count_received(control: Control, queue: QueueName) -> int:
@@ -529,6 +488,9 @@ def count_received(control: Control, queue: QueueName) -> int:
 
 def all_messages(control: Control, queue: QueueName, limit: int = 0) -> list[Message]:
     """Return all messages of a queue, oldest first, or the first `limit`."""
+    if is_parked(queue):
+        return list(islice(chain.from_iterable(browse(control, queue)), limit or None))
+
     messages: list[Message] = []
     size = PAGE
     while page := _read(control, queue, size, len(messages)):
@@ -548,7 +510,12 @@ def full_ids(control: Control, queue: QueueName, ids: Sequence[str]) -> list[str
     if not ids:
         return []
 
-    present = dict.fromkeys(message.id for message in all_messages(control, queue, 0))
+    if is_dead(queue):
+        parked = control.store.traffic.parked
+        present = dict.fromkeys(id_ for start in ids for id_ in parked.ids_beginning(queue, start))
+    else:
+        present = dict.fromkeys(message.id for message in all_messages(control, queue, 0))
+
     whole_ids: list[str] = []
     for requested_id in ids:
         is_whole = requested_id in present  # other IDs may start with a whole ID
@@ -578,7 +545,7 @@ def delete_all(control: Control, names: Iterable[QueueName]) -> int:
     control.may_write(Right.DEVELOP, *{network_of(name) for name in names})
     throw_all(control, names)
     refilled = {name for name, depth in backlog.due_depths(control, names).items() if depth.ready}
-    orphaned_queues.record(control, sorted(refilled))
+    left_queues.record(control, sorted(refilled))
     return backlog.delete_queues(control, [name for name in names if name not in refilled])
 
 

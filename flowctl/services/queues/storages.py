@@ -1,24 +1,42 @@
 """The storages in which the messages of a queue wait, behind one interface.
 
 Only `backlog.py` uses them. A message leaves the database through the outbox, so that the scheduler
-sends the message if this process dies before the broker has confirmed it.
+sends the message if this process dies before the broker has confirmed it. A message is parked in
+the transaction that ends its call.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import batched, islice
+from typing import NamedTuple
 
 from msgspec import structs
 
+from flowctl.base.failpoints import reach
 from flowctl.broker.base import Depth, QueuePosition
-from flowctl.model.addresses import NO_QUEUE, QueueName, is_trash
+from flowctl.errors import FULL, BrokerUnavailable, NotFound, PublishFailed
+from flowctl.model.addresses import NO_QUEUE, QueueName, is_dead, is_trash, trashed_queue
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.waits import held_text
 from flowctl.services.control import Control
 lazy from flowctl.services.queues import unrun_calls
+lazy from flowctl.services.queues.unrun_calls import Endings
 
 PAGE = 500
 """Messages in the database that are read, or taken out, at once."""
+FULL_PAUSE = 0.5
+"""Seconds between attempts at a full queue."""
+
+
+class Move(NamedTuple):
+    """Which messages go where: all, the first `limit`, or those named."""
+
+    source: QueueName
+    target: QueueName
+    ids: Sequence[str] | None = None
+    limit: int = 0
 
 
 class Storage(ABC):
@@ -47,10 +65,12 @@ class Storage(ABC):
         """Return the message of a call if it waits here for one of these queues."""
 
     @abstractmethod
-    def move(
-        self, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
-    ) -> int:
-        """Move all messages, the first `limit`, or those named to a queue; return their number."""
+    def move(self, move: Move) -> int:
+        """Move messages to a queue of the broker; return their number."""
+
+    @abstractmethod
+    def park(self, move: Move, endings: Endings) -> int:
+        """Move messages to a queue that `is_parked`, and end their calls; return their number."""
 
     @abstractmethod
     def delete(self, queue: QueueName, ids: Sequence[str] | None) -> int:
@@ -60,18 +80,6 @@ class Storage(ABC):
         """Return the number of messages that `pages` yields."""
         depth = self.depths([queue]).get(queue, Depth())
         return depth.total - depth.unacked
-
-    def _without_bodies(self, queue: QueueName) -> list[Message]:
-        """Return the messages whose calls end if they are deleted.
-
-        The calls of messages in the trash have ended already.
-        """
-        pages = () if is_trash(queue) else self.pages(queue)
-        return [
-            structs.replace(message, body=b"", content_type="")
-            for page in pages
-            for message in page
-        ]
 
 
 class BrokerMessages(Storage):
@@ -97,26 +105,27 @@ class BrokerMessages(Storage):
         """Search the queues."""
         return self._control.broker.locate(call_id, queues)
 
-    def move(
-        self, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
-    ) -> int:
+    def move(self, move: Move) -> int:
         """Move ready messages."""
-        return self._control.broker.move(source, target, ids=ids, limit=limit)
+        return self._control.broker.move(move.source, move.target, ids=move.ids, limit=move.limit)
+
+    def park(self, move: Move, endings: Endings) -> int:
+        """Write ready messages as rows, and then delete them at the broker."""
+
+        def keep(messages: list[Message]) -> None:
+            endings.record(partial(_park, self._control, move.target, messages))
+            reach("parked.stored")
+
+        return self._control.broker.drain(move.source, keep, ids=move.ids, limit=move.limit)
 
     def delete(self, queue: QueueName, ids: Sequence[str] | None) -> int:
-        """Delete ready messages; workers may receive some of them meanwhile."""
-        broker = self._control.broker
-        before = self._without_bodies(queue)
-        if ids is None:
-            count = broker.purge(queue)
-            # Workers take from the front, so the purged messages are the last ones.
-            gone = before[max(0, len(before) - count) :]
-        else:
-            removed = [message_id for message_id in ids if broker.remove(queue, message_id)]
-            count = len(removed)
-            gone = _named(before, removed)
-        unrun_calls.end_purged(self._control, queue, [gone])
-        return count
+        """End the calls of ready messages, and then delete these at the broker."""
+
+        def keep(messages: list[Message]) -> None:
+            endings.record(partial(_without_bodies, messages))
+
+        with unrun_calls.deletion(self._control, queue) as endings:
+            return self._control.broker.drain(queue, keep, ids=ids)
 
 
 class RequestedMessages(BrokerMessages):
@@ -154,18 +163,137 @@ class DelayedMessages(Storage):
         message = structs.replace(timer.message, delayed_until=timer.due_at)
         return QueuePosition(queue=timer.queue, message=message)
 
-    def move(
-        self, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
-    ) -> int:
+    def move(self, move: Move) -> int:
         """Move timers, which keep their due times."""
+        source, target, ids, limit = move
         return self._control.store.timers.move(source, target, ids=ids, limit=limit)
 
+    def park(self, move: Move, endings: Endings) -> int:
+        """Move timers; those in the trash stay timers, so that they keep their due times."""
+        timers = self._control.store.timers
+
+        def move_page(page: list[Message]) -> list[Message]:
+            ids = [message.id for message in page]
+            still_there = timers.find_delayed(move.source, ids)
+            messages = [message for message in page if message.id in still_there]
+            if is_trash(move.target):
+                timers.move(move.source, move.target, ids=ids)
+                return messages
+
+            timers.remove(move.source, ids)
+            due = [structs.replace(message, delayed_until=None) for message in messages]
+            return _park(self._control, move.target, due)
+
+        pages = chosen_pages(self, move)
+        return sum(endings.record(partial(move_page, page)) for page in pages)
+
     def delete(self, queue: QueueName, ids: Sequence[str] | None) -> int:
-        """Delete timers."""
-        before = self._without_bodies(queue)
-        count = self._control.store.timers.remove(queue, ids)
-        unrun_calls.end_purged(self._control, queue, [_named(before, ids)])
+        """Delete timers; the calls of those in the trash have ended already."""
+        timers = self._control.store.timers
+        if is_trash(queue) or not timers.counts([queue]):
+            return timers.remove(queue, ids)
+
+        def remove(page: list[Message]) -> list[Message]:
+            still_there = timers.find_delayed(queue, [message.id for message in page])
+            timers.remove(queue, sorted(still_there))
+            return _without_bodies([message for message in page if message.id in still_there])
+
+        with unrun_calls.deletion(self._control, queue) as endings:
+            pages = chosen_pages(self, Move(queue, NO_QUEUE, ids))
+            return sum(endings.record(partial(remove, page)) for page in pages)
+
+
+class ParkedMessages(Storage):
+    """Dead letters, the trash, and the messages that a queue without a consumer has had."""
+
+    def depths(self, queues: Sequence[QueueName]) -> dict[QueueName, Depth]:
+        """Count them as `ready`; a queue of dead letters exists also without any."""
+        counts = self._control.store.traffic.parked.counts(queues)
+        counts = dict.fromkeys(filter(is_dead, queues), 0) | counts
+        return {queue: Depth(ready=count) for queue, count in counts.items()}
+
+    def peek(self, queue: QueueName, limit: int, offset: int) -> list[Message]:
+        """Return messages, oldest first."""
+        return self._control.store.traffic.parked.messages(queue, limit, offset)
+
+    def pages(self, queue: QueueName) -> Iterator[list[Message]]:
+        """Yield messages, oldest first."""
+        return self._control.store.traffic.parked.pages(queue)
+
+    def locate(self, call_id: str, queues: Sequence[QueueName]) -> QueuePosition | None:
+        """Return a message, found by the ID of its call."""
+        parked = self._control.store.traffic.parked
+        for sent in parked.find([call_id]):
+            if sent.queue in queues:
+                ahead = parked.count_ahead(sent.queue, call_id)
+                return QueuePosition(queue=sent.queue, message=sent.message, ahead=ahead)
+        return None
+
+    def move(self, move: Move) -> int:
+        """Reopen calls and send their messages; those that do not fit wait for room."""
+        control = self._control
+        if (ids := self._chosen(move)) and not control.broker.depth([move.target]):
+            raise NotFound("queue", move.target)
+
+        count = 0
+        delay = 0.0
+        for batch in batches(ids):
+            reopen = partial(self._reopen, move, batch, delay)
+            reopened, outgoing = control.store.traffic.parked.together(reopen)
+            reach("parked.taken")
+            count += reopened
+            if not publish_stored(control, outgoing):
+                delay = FULL_PAUSE  # so that later messages do not overtake those that wait
         return count
+
+    def _reopen(self, move: Move, ids: Sequence[str], delay: float) -> tuple[int, list[Outgoing]]:
+        """Move messages to the outbox; return their number, and those to publish."""
+        traffic = self._control.store.traffic
+        taken = traffic.parked.take(move.source, ids)
+        outdated = outdated_ids(self._control, move.source, taken)
+        messages = [message for message in taken if message.id not in outdated]
+
+        have_failed = is_dead(trashed_queue(move.source))
+        reopen = traffic.retries.reopen if have_failed else traffic.retries.restore
+        reopen([message.id for message in messages])
+
+        outgoing = [Outgoing(queue=move.target, message=sent, delay=delay) for sent in messages]
+        return len(messages), traffic.parked.send(outgoing)
+
+    def park(self, move: Move, endings: Endings) -> int:
+        """Move rows to the end of another queue."""
+        parked = self._control.store.traffic.parked
+
+        def move_batch(ids: Sequence[str]) -> list[Message]:
+            return _park(self._control, move.target, parked.take(move.source, ids))
+
+        moves = (partial(move_batch, batch) for batch in batches(self._chosen(move)))
+        if is_dead(trashed_queue(move.source)):  # these calls have ended, and stay as they are
+            return sum(len(parked.together(work)) for work in moves)
+        return sum(map(endings.record, moves))
+
+    def delete(self, queue: QueueName, ids: Sequence[str] | None) -> int:
+        """Delete rows; the records of calls without a consumer then show that."""
+        parked = self._control.store.traffic.parked
+        have_ended = is_trash(queue) or is_dead(queue)
+        if have_ended and ids is None:
+            return parked.clear(queue)
+
+        def take(batch: Sequence[str]) -> list[Message]:
+            return _without_bodies(parked.take(queue, batch))
+
+        chosen = batches(self._chosen(Move(queue, NO_QUEUE, ids)))
+        if have_ended:
+            return sum(len(take(batch)) for batch in chosen)
+        with unrun_calls.deletion(self._control, queue) as endings:
+            return sum(endings.record(partial(take, batch)) for batch in chosen)
+
+    def _chosen(self, move: Move) -> list[str]:
+        parked = self._control.store.traffic.parked
+        if move.ids is None:
+            return list(parked.ids(move.source, move.limit))
+        named = [id_ for id_, queue in parked.queues_of(move.ids) if queue == move.source]
+        return list(named[: move.limit or None])
 
 
 class _ArrivedMessages(Storage):
@@ -202,23 +330,29 @@ class _ArrivedMessages(Storage):
         messages = self._load([call_id]) if queue in queues else []
         return QueuePosition(queue=queue, message=messages[0], ahead=0) if messages else None
 
-    def move(
-        self, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
-    ) -> int:
+    def move(self, move: Move) -> int:
         """Publish messages; if the target refuses a batch, the scheduler sends it later."""
         count = 0
-        for batch in batches(self._chosen(source, ids, limit)):
-            count += publish_taken(self._control, self._take_out(batch, target))
+        for batch in batches(self._chosen(move.source, move.ids, move.limit)):
+            count += publish_taken(self._control, self._take_out(batch, move.target))
         return count
+
+    def park(self, move: Move, endings: Endings) -> int:
+        """Park messages."""
+        return self._end(self._chosen(move.source, move.ids, move.limit), move.target, endings)
 
     def delete(self, queue: QueueName, ids: Sequence[str] | None) -> int:
         """Delete messages."""
-        count = 0
-        for batch in batches(self._chosen(queue, ids, 0)):
-            messages = [gone.message for gone in self._take_out(batch, None)]
-            unrun_calls.end_purged(self._control, queue, [messages])
-            count += len(messages)
-        return count
+        if not (chosen := self._chosen(queue, ids, 0)):
+            return 0
+        with unrun_calls.deletion(self._control, queue) as endings:
+            return self._end(chosen, None, endings)
+
+    def _end(self, ids: Sequence[str], target: QueueName | None, endings: Endings) -> int:
+        def take_out(batch: Sequence[str]) -> list[Message]:
+            return [gone.message for gone in self._take_out(batch, target)]
+
+        return sum(endings.record(partial(take_out, batch)) for batch in batches(ids))
 
     def _chosen(self, queue: QueueName, ids: Sequence[str] | None, limit: int) -> list[str]:
         if ids is None:
@@ -282,7 +416,13 @@ class LeftMessages(_ArrivedMessages):
         return self._control.store.traffic.left_values.take_out(ids, target)
 
 
-IN_ORDER: tuple[type[Storage], ...] = (LeftMessages, HeldMessages, BrokerMessages, DelayedMessages)
+IN_ORDER: tuple[type[Storage], ...] = (
+    LeftMessages,
+    HeldMessages,
+    ParkedMessages,
+    BrokerMessages,
+    DelayedMessages,
+)
 """All storages, in the order in which their messages run."""
 
 
@@ -299,7 +439,59 @@ def publish_taken(control: Control, messages: Sequence[Outgoing]) -> int:
     return len(messages)
 
 
-def _named(messages: Sequence[Message], ids: Iterable[str] | None) -> list[Message]:
-    """Return the messages with these IDs; all for None."""
-    named = None if ids is None else set(ids)
-    return [message for message in messages if named is None or message.id in named]
+def publish_stored(control: Control, messages: Sequence[Outgoing]) -> bool:
+    """Publish repeats that were just written to the outbox; return whether all queues had room.
+
+    Those for a full queue become timers. The scheduler sends others that the broker does not take.
+    """
+    if not messages:
+        return True
+
+    reasons: Mapping[str, str] = {}
+    try:
+        control.broker.publish(messages)
+    except PublishFailed as error:
+        reasons = error.reasons
+    except BrokerUnavailable:
+        return True
+
+    accepted = [sent for sent in messages if sent.message.id not in reasons]
+    control.store.traffic.outbox.mark_sent(accepted)
+    if full := [sent for sent in messages if reasons.get(sent.message.id) in FULL]:
+        control.store.timers.adopt([structs.replace(sent, delay=FULL_PAUSE) for sent in full])
+    return not full
+
+
+def outdated_ids(control: Control, queue: QueueName, messages: Sequence[Message]) -> set[str]:
+    """Return the calls whose messages must not return from a queue.
+
+    Their keys were sent again since, or a copy of a message in the trash has finished its call.
+    """
+    retries = control.store.traffic.retries
+    keyed = {message.id: message.sent_at for message in messages if message.keyed}
+    outdated = retries.find_sent_again(keyed) if keyed and not is_dead(queue) else set()
+    if is_trash(queue):
+        outdated |= retries.find_finished([message.id for message in messages])
+    return outdated
+
+
+def chosen_pages(storage: Storage, move: Move) -> Iterator[list[Message]]:
+    """Yield the messages of a storage that a move takes, in batches."""
+    if move.ids is None and move.limit:
+        pages: Iterable[list[Message]] = [storage.peek(move.source, move.limit, 0)]
+    else:
+        pages = storage.pages(move.source)
+
+    named = None if move.ids is None else set(move.ids)
+    chosen = (sent for page in pages for sent in page if named is None or sent.id in named)
+    return map(list, batched(islice(chosen, move.limit or None), PAGE, strict=False))
+
+
+def _park(control: Control, queue: QueueName, messages: list[Message]) -> list[Message]:
+    control.store.traffic.parked.add([Outgoing(queue=queue, message=sent) for sent in messages])
+    return messages
+
+
+def _without_bodies(messages: Sequence[Message]) -> list[Message]:
+    """Return messages whose inputs the records of their ends do not keep."""
+    return [structs.replace(message, body=b"", content_type="") for message in messages]

@@ -90,11 +90,6 @@ def unsent_message(control: Control, call_id: str) -> Outgoing | None:
     return None
 
 
-def unsent_owners(control: Control, queues: Collection[QueueName]) -> dict[str, str]:
-    """Return the call that sends each unconfirmed message for these queues, by message ID."""
-    return control.store.traffic.outbox.unsent_owners(queues)
-
-
 def busy_queues(control: Control, queues: Collection[QueueName]) -> set[QueueName]:
     """Return the queues for which a message is unconfirmed, or is claimed by a long call."""
     return control.store.traffic.outbox.busy_queues(queues)

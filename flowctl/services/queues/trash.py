@@ -1,10 +1,9 @@
-"""The trash: purged messages are kept in a separate queue for a day.
+"""The trash: purged messages are parked under a separate name for a day.
 
 They can be restored in their order.
 
-The record of a trash queue is written before the first message moves, and deleted after the last
-one is restored, so an interrupted operation can be completed. A message is confirmed in the target
-before it is removed from the source: after an interruption it may be in both, but is never lost.
+The record of a purge is written before the first message moves, and deleted after the last one is
+restored, so an interrupted operation can be completed.
 """
 
 from collections.abc import Sequence
@@ -12,7 +11,7 @@ from datetime import datetime
 
 from flowctl.base.failpoints import reach
 from flowctl.base.text.formatting import plural
-from flowctl.broker.base import Depth, QueueSpec
+from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable, Conflict, NotFound
 from flowctl.model.addresses import QueueName, network_of, queue_prefix, trash_queue
 from flowctl.model.cluster.access import Right
@@ -23,7 +22,7 @@ from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
 lazy from flowctl.services import change_log
-lazy from flowctl.services.queues import backlog, unrun_calls
+lazy from flowctl.services.queues import backlog, parking, unrun_calls
 
 
 def throw(
@@ -43,16 +42,13 @@ def throw(
     number = change_log.begin(control, action, command, shift, trash)
     reach("trash.recorded")
 
-    control.broker.declare([QueueSpec(name=target)])
     if ids is None:
         count = move_all(control, queue, target, progress)
     else:
         count = backlog.move(control, queue, target, ids=ids)
     reach("trash.moved")
 
-    if count:
-        backlog.end_trashed(control, target)
-    else:
+    if not count:
         _forget(control, target)
 
     summary = f"{plural(count, 'message')} moved to the trash"
@@ -69,14 +65,13 @@ def bring_back(control: Control, entry: Entry, shift: Shift) -> int:
     if shift.target not in {trash.queue for trash in control.store.journal.trash()}:
         raise Conflict(f"the messages of change {entry.id} no longer exist: its trash was emptied")
 
-    if not entry.result:  # it was interrupted, maybe before its first message moved
-        control.broker.declare([QueueSpec(name=shift.target)])
+    parking.park_leftover(control, shift.target)
+    if not entry.result:  # it was interrupted
+        parking.drop_parked_copies(control, shift.source, shift.target)
 
     try:
         count = move_all(control, shift.target, shift.source)
     except NotFound as error:
-        if error.name == shift.target:
-            raise Conflict(f"the messages of change {entry.id} no longer exist") from error
         raise Conflict(
             f"queue {shift.source} no longer exists",
             remedy=f"flowctl queue move {shift.target} OTHER",
@@ -88,9 +83,7 @@ def bring_back(control: Control, entry: Entry, shift: Shift) -> int:
 
 
 def _forget(control: Control, queue: QueueName) -> None:
-    if backlog.depths(control, [queue]).get(queue, Depth()).delayed:
-        return
-    if control.broker.delete(queue, if_empty=True) or not control.broker.depth([queue]):
+    if not backlog.depths(control, [queue]):
         control.store.journal.forget_trash([queue])
 
 

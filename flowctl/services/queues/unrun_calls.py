@@ -2,9 +2,9 @@
 
 Whatever waits for such a call then gets the reason.
 
-Whoever removes messages at the broker calls this; for accounts that may only publish, that is the
-scheduler. It also finds the messages that expired or lost their consumer
-(`schedulerd/queues/unrun_calls.py`).
+Whoever removes messages at the broker calls this, in the transaction that parks them; for accounts
+that may only publish, that is the scheduler. It also finds the messages that expired or lost their
+consumer (`schedulerd/queues/parking.py`).
 
 The call is recorded as failed or cancelled, and this module sends what a worker would have sent
 then: the reply, and the messages for error plugs, gathers and joins. A `Destination` has what that
@@ -12,10 +12,10 @@ needs to know about the socket, which may no longer exist.
 """
 
 import logging
-from collections.abc import Iterable, Mapping, Sequence
-from datetime import datetime
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from itertools import batched
+from typing import Self
 
 from msgspec.structs import replace
 
@@ -30,27 +30,24 @@ from flowctl.model.addresses import (
     is_trash,
     live_queue,
     network_of,
-    parked_queue,
     processor_of,
     queue_of,
     queue_prefix,
     split_queue,
     trashed_queue,
+    unroutable_queue,
 )
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.joining import required_inputs
 from flowctl.model.calls.messages import BROKER_REASONS, PURGED, REMOVED, Failure, Message, Outgoing
-from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import PlugKind, Socket, Track
 from flowctl.model.networks.naming import target_in_name, with_queue
 from flowctl.planning.unrun_calls import Destination, UnrunCall, given_up, timed_out
 from flowctl.services.control import Control
-from flowctl.services.queues.cancelled_runs import cancelled_ids
-from flowctl.services.queues.letter_origins import origin_finder
-
-if TYPE_CHECKING:
-    from flowctl.state.calls.unrun_calls import Consequences
+from flowctl.services.queues.dead_letters import origin_finder
+lazy from flowctl.state.calls.unrun_calls import Consequences
 
 log = logging.getLogger(__name__)
 
@@ -63,16 +60,93 @@ _BY_BROKER = {
 }
 
 
-def end_purged(control: Control, queue: QueueName, pages: Iterable[Sequence[Message]]) -> None:
-    """End the calls of messages that a user deleted from a queue, or moved to this trash."""
-    origin = trashed_queue(queue)
-    destination = "to the trash" if is_trash(queue) else "permanently"
-    _end(
-        control,
-        origin,
-        pages,
-        Failure(type=PURGED, message=f"a user removed it from {origin} {destination}"),
-    )
+class Endings:
+    """Ends the calls of messages that arrive in a parked queue, or in one without a consumer.
+
+    What follows from the ends is sent when the `with` block is left, so `record` needs no broker.
+    """
+
+    def __init__(self, control: Control, queue: QueueName, failure: Failure | None = None) -> None:
+        """Without a `failure`, the kind of the queue gives the reason."""
+        self._control = control
+        self._queue = trashed_queue(queue)
+        self._failure = failure or _failure_in(queue)
+        self._destinations = _Destinations(control, network_of(queue))
+        self._outgoing: list[Outgoing] = []
+        self._answers: list[tuple[Message, Answer]] = []
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        # As repeats: after a long purge, the scheduler has sent the first ones from the outbox.
+        _publish(self._control, [sent.as_repeat() for sent in self._outgoing], self._answers)
+
+    def record(self, move: Callable[[], Sequence[Message]]) -> int:
+        """End the calls of the messages that `move` returns, in its transaction; count them."""
+
+        def move_and_end() -> tuple[int, list[Consequences]]:
+            messages = move()
+            return len(messages), [
+                self._end(batch) for batch in batched(messages, BATCH, strict=False)
+            ]
+
+        try:
+            count, ends = self._control.store.traffic.parked.together(move_and_end)
+        except StateDenied as error:
+            # The account has more rights at the broker than its role has.
+            count, ends = len(move()), []
+            log.warning("cannot record that the calls in %s have ended: %s", self._queue, error)
+
+        for outgoing, answers in ends:
+            self._outgoing += outgoing
+            self._answers += [(sent, answer) for sent, answer in answers if sent.reply_to]
+        return count
+
+    def _end(self, messages: Sequence[Message]) -> Consequences:
+        queue = self._queue
+        ending = [end for message in messages if (end := _reason(queue, message, self._failure))]
+        if not ending:
+            return Consequences([], [])
+
+        cancelled = cancelled_ids(self._control, network_of(queue), [end[0] for end in ending])
+        calls = [
+            UnrunCall(
+                message=message,
+                destination=self._destinations.of_message(queue, origin),
+                failure=BY_USER if message.id in cancelled else reason,
+            )
+            for message, origin, reason in ending
+        ]
+        return self._control.store.traffic.unrun_calls.end_unrun(calls)
+
+
+def _failure_in(queue: QueueName) -> Failure | None:
+    """Return why the calls in a queue that no worker reads have ended; None for dead letters."""
+    if is_trash(queue):
+        reason = f"a user removed it from {trashed_queue(queue)} to the trash"
+        return Failure(type=PURGED, message=reason)
+    if is_dead(queue):
+        return None
+    reason = f"its task or connection was removed; the message stays in {queue}"
+    return Failure(type=REMOVED, message=reason)
+
+
+def deletion(control: Control, queue: QueueName) -> Endings:
+    """Return the `Endings` for messages that a user deletes from a queue for good."""
+    reason = f"a user removed it from {queue} permanently"
+    return Endings(control, queue, Failure(type=PURGED, message=reason))
+
+
+def end_waiting(control: Control, queue: QueueName, pages: Iterable[Sequence[Message]]) -> None:
+    """End the calls of messages that are in a parked queue, or in one without a consumer."""
+    _end(control, queue, pages, None)
+
+
+def cancelled_ids(control: Control, network: str, messages: Sequence[Message]) -> set[str]:
+    """Return the IDs of the messages that workers of a network would drop."""
+    calls = [Cancellable.of_message(message, Recipient(network)) for message in messages]
+    return set(control.store.traffic.cancels.find_cancelled(calls)) if calls else set()
 
 
 def check_can_end(control: Control, queue: QueueName) -> None:
@@ -88,12 +162,6 @@ def check_can_end(control: Control, queue: QueueName) -> None:
             f"host {min(silent)} has stopped answering during a call of {target.socket}",
             remedy="delete the messages permanently in two minutes, or keep them in the trash",
         )
-
-
-def end_orphaned(control: Control, queue: QueueName, pages: Iterable[Sequence[Message]]) -> None:
-    """End the calls of messages in a queue without a consumer."""
-    reason = f"its task or connection was removed; the message stays in {queue}"
-    _end(control, queue, pages, Failure(type=REMOVED, message=reason))
 
 
 def end_cancelled(control: Control, queue: QueueName, pages: Iterable[Sequence[Message]]) -> None:
@@ -126,28 +194,6 @@ def enforce_deadlines(control: Control) -> float:
     while (left := deadlines.seconds_left()) <= 0:
         deadlines.enforce()
     return left
-
-
-def end_expired(control: Control, dead: QueueName, pages: Iterable[Sequence[Message]]) -> None:
-    """End the calls of those dead letters that the broker made."""
-    _end(control, dead, pages, None)
-
-
-def delete_duplicates(
-    control: Control, dead: QueueName, expired: Mapping[CallId, datetime | None], most: int
-) -> None:
-    """Delete the expired messages, left by a crash, of calls whose functions have returned.
-
-    `expired` tells when each message was sent.
-    """
-    traffic = control.store.traffic
-    started = traffic.calls.find(sorted(traffic.retries.find_started(list(expired))))
-    returned = [call for call in started if call.has_returned]
-
-    # Two sends of a Celery task ID can share a record; the letter of the other one stays.
-    duplicates = [call.id for call in returned if call.sent_at == expired[call.id]]
-    for call_id in duplicates[:most]:
-        control.broker.remove(dead, call_id)
 
 
 def give_up(control: Control, queue: QueueName, letters: Sequence[tuple[Call, Message]]) -> None:
@@ -216,52 +262,28 @@ def end_values(control: Control, socket: Socket, calls: Sequence[str]) -> Conseq
     return control.store.traffic.unrun_calls.end_values(calls, end)
 
 
-def expire(control: Control, queue: QueueName, messages: Sequence[Message]) -> None:
+def expire(control: Control, queue: QueueName, ids: Sequence[str]) -> None:
     """Make dead letters of expired messages in a socket's queue, as a broker does after a `ttl`."""
     dead = dead_queue(queue)
-    letters = [replace(late, reason="expired", origin=queue, expires=None) for late in messages]
-    control.broker.publish([Outgoing(queue=dead, message=letter) for letter in letters])
-    end_expired(control, dead, [letters])
-    for letter in letters:
-        control.broker.remove(queue, letter.id)
+
+    def park(messages: list[Message]) -> list[Message]:
+        late = [replace(sent, reason="expired", origin=queue, expires=None) for sent in messages]
+        control.store.traffic.parked.add([Outgoing(queue=dead, message=sent) for sent in late])
+        return late
+
+    def keep(messages: list[Message]) -> None:
+        endings.record(partial(park, messages))
+
+    with Endings(control, dead) as endings:
+        control.broker.drain(queue, keep, ids=ids, limit=len(ids))
 
 
 def _end(
     control: Control, queue: QueueName, pages: Iterable[Sequence[Message]], failure: Failure | None
 ) -> None:
-    """End the calls of these messages with a failure; None is for the broker's dead letters."""
-    network = network_of(queue)
-    destinations = _Destinations(control, network)
-
-    for page in pages:
-        for start in range(0, len(page), BATCH):
-            ending = [
-                end
-                for message in page[start : start + BATCH]
-                if (end := _reason(queue, message, failure))
-            ]
-            if not ending:
-                continue
-
-            cancelled = cancelled_ids(control, network, [message for message, _, _ in ending])
-            calls = [
-                UnrunCall(
-                    message=message,
-                    destination=destinations.of_message(queue, origin),
-                    failure=BY_USER if message.id in cancelled else reason,
-                )
-                for message, origin, reason in ending
-            ]
-
-            try:
-                outgoing, answers = control.store.traffic.unrun_calls.end_unrun(calls)
-            except StateDenied as error:
-                # The account has more rights at the broker than its role has.
-                log.warning(
-                    "cannot record that the calls of messages in %s have ended: %s", queue, error
-                )
-                return
-            _publish(control, outgoing, answers)
+    with Endings(control, queue, failure) as endings:
+        for page in pages:
+            endings.record(partial(list, page))
 
 
 def _reason(
@@ -280,8 +302,8 @@ def _reason(
             origin,
             Failure(type=message.reason, message=_BY_BROKER[message.reason].format(origin)),
         )
-    is_parked = queue == parked_queue(network_of(queue))
-    return (message, (is_parked and message.origin) or queue, failure) if failure else None
+    is_unroutable = queue == unroutable_queue(network_of(queue))
+    return (message, (is_unroutable and message.origin) or queue, failure) if failure else None
 
 
 def _publish(
@@ -290,7 +312,7 @@ def _publish(
     """Send replies, and publish messages of the outbox; the scheduler sends those that are left."""
     if replies := [reply_message(sent, answer) for sent, answer in answers if sent.reply_to]:
         control.broker.send_replies(replies)
-    if not (outgoing := [sent for sent in outgoing if not sent.delay]):
+    if not (outgoing := [sent for sent in outgoing if sent.is_for_broker]):
         return
     try:
         control.broker.publish(outgoing)

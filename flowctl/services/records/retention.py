@@ -32,7 +32,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 lazy from flowctl.services import change_log
 lazy from flowctl.services.networks import renamed_queues
-lazy from flowctl.services.queues import backlog, orphaned_queues, trash
+lazy from flowctl.services.queues import backlog, left_queues, trash
 lazy from flowctl.services.records import call_changes
 lazy from flowctl.services.values import collection
 
@@ -299,7 +299,7 @@ def _remove(control: Control, kind: str, before: datetime, network: str) -> int:
 
 def _remove_events(control: Control, before: datetime, network: str) -> int:
     try:
-        orphaned_queues.remember(control, before, network)
+        left_queues.record_unparked(control, network)
     except BrokerUnavailable:
         return 0  # they are needed to find the queues that have no reader
     return control.store.events.expire(before, network)

@@ -25,7 +25,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 lazy from flowctl.services.calls import letter_lookup
 lazy from flowctl.services.networks import renamed_queues
-lazy from flowctl.services.queues import backlog, unrun_calls
+lazy from flowctl.services.queues import unrun_calls
 lazy from flowctl.services.records import call_changes, call_descent
 lazy from flowctl.services.repairs import (
     earlier_replays,
@@ -197,12 +197,10 @@ def _letters_by_queue(control: Control, calls: Sequence[Call]) -> _Letters:
 
 
 def _end_letters(control: Control, letters: _Letters) -> None:
-    for queue, (pairs, copies) in letters.items():
+    for queue, (pairs, _) in letters.items():
         # First, because only the letters have the tickets.
         unrun_calls.give_up(control, queue, pairs)
-        dead = dead_queue(queue)
-        for call, _ in pairs:
-            backlog.forget_letter(control, dead, call.id, copies[call.id])
+        control.store.traffic.parked.delete_letters([call.id for call, _ in pairs])
 
 
 def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> set[CallId]:

@@ -36,7 +36,7 @@ from flowctl.model.networks.flow import Socket
 from flowctl.planning.canvas import at
 from flowctl.services.calls.letter_lookup import DeadLetters
 from flowctl.services.control import Control
-from flowctl.services.queues.letter_origins import origin_finder
+from flowctl.services.queues.dead_letters import origin_finder
 from flowctl.services.repairs.repeating import Repeat
 lazy from flowctl.services.calls import left_calls, letter_lookup, publishing, schedules
 lazy from flowctl.services.networks import renamed_queues
@@ -255,8 +255,8 @@ def _send_letters_back(
         queues.return_letters(control, dead, [letter for _, letter in pairs])
     else:
         for call, letter in pairs:
+            control.store.traffic.parked.delete_letters([call.id])
             _return_edited(control, socket, call, letter, edited)
-            backlog.forget_letter(control, dead, call.id, letters.copies[call.id])
     return [Repeat(old=call, id=call.id, run_id=call.run_id) for call, _ in pairs]
 
 

@@ -11,7 +11,7 @@ from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.naming import with_queue
 from flowctl.model.summaries import QueueRow
 from flowctl.services.control import Control
-from flowctl.services.queues.orphaned_queues import LEFT
+from flowctl.services.queues.left_queues import LEFT
 lazy from flowctl.planning import findings, socket_state
 lazy from flowctl.services.cluster import health
 lazy from flowctl.services.queues import backlog, queues

@@ -18,6 +18,7 @@ from msgspec import structs
 from peewee import SQL
 
 from flowctl.base.text.approval_links import hide_links_in_body
+from flowctl.model.addresses import is_dead
 from flowctl.model.calls.call_events import BATCH, Attempt, Link, pack
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Committed, Finished, Known
@@ -280,6 +281,8 @@ def _write_outcomes(
         for outcome in (*winners, *untracked)
         for message in outcome.outgoing
         if not (message.delay and outcome.call.id in timers_stored)
+        # A user may have purged the dead letter that an earlier try of this batch has parked.
+        if outcome.call.id in written or not (outcome.record and is_dead(message.queue))
     ]
     if outgoing:
         put(database, outgoing, recorded={call.id for sender in senders for call in sender.sent})

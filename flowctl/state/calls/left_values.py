@@ -19,7 +19,7 @@ from flowctl.state.calls.outbox import put
 from flowctl.state.db.advisory_locks import lock_joins
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
-from flowctl.state.db.rows import among, count, select
+from flowctl.state.db.rows import among, count, distinct_values, select
 from flowctl.state.db.tables import SocketRow
 from flowctl.state.db.traffic_tables import WAITS_UNSTARTED, SlotRow
 from flowctl.state.networks.removal import IS_LEFT, end_waits, forget_used_values
@@ -44,6 +44,11 @@ class LeftValues(Repository):
         # In one statement, Postgres would count the values of existing sockets, too.
         removed = look_up(self.database, _REMOVED_WITH_VALUES, [(queue,) for queue in set(queues)])
         return dict(look_up(self.database, _COUNT, removed))
+
+    @reading
+    def queues(self) -> list[QueueName]:
+        """Return the sorted names of the queues that have values."""
+        return sorted(self.counts(distinct_values(self.database, SlotRow.socket)))
 
     @reading
     def count_if_removed(self, sockets: Iterable[QueueName]) -> dict[QueueName, int]:

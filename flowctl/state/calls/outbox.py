@@ -16,7 +16,7 @@ from typing import Any
 from msgspec import structs
 from peewee import SQL, fn
 
-from flowctl.model.addresses import QueueName, is_dead, is_trash
+from flowctl.model.addresses import QueueName, is_parked, is_trash
 from flowctl.model.calls.commits import Claim, Finished
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.model.calls.pointers import read_pointer
@@ -27,12 +27,13 @@ from flowctl.state.db.drivers import Rows
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import cached_sql, select, server_time, write_events
 from flowctl.state.db.traffic_tables import CallOwnerRow, OutboxRow
-lazy from flowctl.state.calls import call_owners, call_starts, run_rows, sent_calls
+lazy from flowctl.state.calls import call_owners, call_starts, parked, run_rows, sent_calls
 
 _COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")
 _MESSAGE = (OutboxRow.queue, OutboxRow.outgoing)
 _PARENT = "SELECT id, parent FROM call WHERE id = {0}"
 _KEYS_OF_MESSAGE = "SELECT message_id, attempt, queue FROM outbox WHERE message_id = {0}"
+_PAGE = 500
 _SENDER_LAG = 1.0
 """Seconds within which a worker usually deletes the messages that it has published."""
 KEY = ("message_id", "attempt", "queue")
@@ -59,6 +60,20 @@ class Outbox(Repository):
         fields = (OutboxRow.message_id, OutboxRow.owner)
         rows = select(self.database, fields, OutboxRow.queue.in_(sorted(queues)))
         return {row[0]: row[1] for row in rows}
+
+    @reading
+    def queues(self) -> list[QueueName]:
+        """Return the queues that have unconfirmed messages."""
+        return [
+            name for (name,) in self.database.rows(OutboxRow.select(OutboxRow.queue).distinct())
+        ]
+
+    @reading
+    def first_unsent(self, queue: QueueName) -> list[Outgoing]:
+        """Return some of the unconfirmed messages for a queue, oldest first."""
+        where = OutboxRow.queue == queue
+        rows = select(self.database, _MESSAGE, where, order=(OutboxRow.created_at,), limit=_PAGE)
+        return [_message(*row) for row in rows]
 
     @reading
     def busy_queues(self, queues: Collection[QueueName]) -> set[QueueName]:
@@ -163,13 +178,19 @@ def put(
 ) -> None:
     """Write messages with their owners, leaving existing ones; delayed ones become timers.
 
+    Dead letters and messages for the trash are parked.
+
     New calls become open work of their runs, except those that this transaction has `recorded`.
     Only that row shows that a call cleans up, so such a call gets one in any case.
     """
+    if to_park := [sent for _, sent in messages if is_parked(sent.queue)]:
+        parked.park(database, to_park)
+        messages = [(owner, sent) for owner, sent in messages if not is_parked(sent.queue)]
+
     new_calls = (
         sent
         for owner, sent in messages
-        if sent.message.id != owner and not is_dead(sent.queue)
+        if sent.message.id != owner
         if sent.message.id not in recorded or sent.message.cleans_up
     )
     run_rows.open_calls(database, new_calls)
@@ -191,7 +212,7 @@ def put_back(database: Database, messages: Sequence[Outgoing]) -> list[Outgoing]
         for sent in messages
     ]
     put(database, [(sent.message.id, sent) for sent in back])
-    return [sent for sent in back if not sent.delay]
+    return [sent for sent in back if sent.is_for_broker]
 
 
 def put_again(database: Database, messages: Sequence[Outgoing]) -> list[Outgoing]:
@@ -255,7 +276,7 @@ def is_confirmed(message_id: Any) -> Any:
 
 
 def forget(database: Database, messages: Sequence[Outgoing]) -> None:
-    """Delete messages; a retry and a dead letter differ from the message of their call."""
+    """Delete messages; a retry differs from the message of their call."""
     delete_rows(database, "outbox", *keys(messages))
 
 

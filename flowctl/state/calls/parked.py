@@ -13,34 +13,37 @@ A row is written in the transaction that records why it is parked, and leaves th
 Copies of a message, as a crash leaves them, share one row. Two sends with one ID have two rows.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from hashlib import blake2b
 from typing import Any
 
 from peewee import SQL, Tuple, fn
 
 from flowctl.model.addresses import QueueName, is_dead
-from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.messages import BROKER_REASONS, Message, Outgoing
 from flowctl.model.ids import CallId
+from flowctl.model.states import CallStatus
 from flowctl.state.db.bulk_sql import Row, chunks, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.fields import encode, micros
-from flowctl.state.db.rows import among, delete, select
+from flowctl.state.db.rows import among, count, delete, distinct_values, select
 from flowctl.state.db.traffic_tables import CallRow, ParkedMessageRow
 lazy from flowctl.state.calls import outbox
+lazy from flowctl.state.calls.calls import Calls
+lazy from flowctl.state.calls.settlements import Repair, Settlements
 
 PAGE = 500
 """Rows that are read or changed in one transaction."""
 
 _COLUMNS = ("message_id", "queue", "digest", "place", "run_id", "message")
 _ORDER = (ParkedMessageRow.place, ParkedMessageRow.message_id)
-_LAST_PLACE = (
-    "SELECT queue, place FROM parked_message WHERE queue = {0} ORDER BY place DESC LIMIT 1"
-)
+_LAST_PLACE = "SELECT place FROM parked_message WHERE queue = {0} ORDER BY place DESC LIMIT 1"
 _COUNT = "SELECT queue, COUNT(*) FROM parked_message WHERE queue = {0} GROUP BY queue"
 _OF_CALL = "SELECT place, message_id, queue, message FROM parked_message WHERE message_id = {0}"
 _QUEUES_OF_CALL = "SELECT place, message_id, queue FROM parked_message WHERE message_id = {0}"
 _OF_RUN = "SELECT place, message_id, queue FROM parked_message WHERE run_id = {0}"
+_STARTED = "SELECT id FROM call WHERE id = {0} AND started_at IS NOT NULL"
 _LAST_CHARACTER = "\U0010ffff"
 
 _decode = ParkedMessageRow.message.python_value
@@ -53,6 +56,34 @@ class ParkedMessages(Repository):
     def add(self, messages: Sequence[Outgoing]) -> None:
         """Park messages at the end of their queues; one that is there keeps its place."""
         park(self.database, messages)
+
+    @writing
+    def together[T](self, work: Callable[[], T]) -> T:
+        """Call `work` in one transaction; it may be called repeatedly."""
+        return work()
+
+    @reading
+    def without_outdated(self, letters: Sequence[Message]) -> list[Message]:
+        """Return the dead letters from a broker that a user may still retry.
+
+        The others are copies that a crash has left, or their calls were repaired on their way.
+        """
+        ids = [letter.id for letter in letters]
+        settled = Settlements(self.database).of_calls(ids)
+        ended = {row.call_id for row in settled if row.kind is Repair.GIVEN_UP}
+        ended |= {row.call_id for row in settled if row.kind is Repair.RETRIED and row.has_new_call}
+
+        started = [id_ for (id_,) in look_up(self.database, _STARTED, _looks(ids))]
+        calls = Calls(self.database).find(started) if started else []
+        returned = {(call.id, call.sent_at) for call in calls if call.has_returned}
+        finished = {(call.id, call.sent_at) for call in calls if call.status is CallStatus.FINISHED}
+
+        def is_outdated(letter: Message) -> bool:
+            # Two sends of a Celery task ID can share a record; the letter of the other one stays.
+            done = returned if letter.reason in BROKER_REASONS else finished
+            return letter.id in ended or (letter.id, letter.sent_at) in done
+
+        return [letter for letter in letters if not is_outdated(letter)]
 
     # By call
 
@@ -120,19 +151,20 @@ class ParkedMessages(Repository):
 
     @reading
     def queues(self) -> list[QueueName]:
-        """Return the sorted names of the queues that have rows; each costs one step in an index."""
-        column = ParkedMessageRow.queue
-        names: list[QueueName] = []
-        last = ""
-        while rows := select(self.database, [column], column > last, order=[column], limit=1):
-            last = rows[0][0]
-            names.append(last)
-        return names
+        """Return the sorted names of the queues that have rows."""
+        return distinct_values(self.database, ParkedMessageRow.queue)
 
     @reading
     def counts(self, queues: Iterable[QueueName]) -> dict[QueueName, int]:
         """Return the number of rows of each of these queues that has any."""
         return dict(look_up(self.database, _COUNT, _looks(queues)))
+
+    @reading
+    def count_ahead(self, queue: QueueName, call_id: str) -> int:
+        """Return the number of messages before that of a call."""
+        row = ParkedMessageRow
+        place = row.select(fn.MIN(row.place)).where(*self._named(queue, [call_id]))
+        return count(self.database, row, row.queue == queue, row.place < place)
 
     @reading
     def ids(self, queue: QueueName, limit: int = 0) -> list[CallId]:
@@ -190,10 +222,7 @@ class ParkedMessages(Repository):
 
     def clear(self, queue: QueueName) -> int:
         """Delete all messages of a queue without ending their calls; return their number."""
-        count = 0
-        while deleted := self._clear_page(queue):
-            count += deleted
-        return count
+        return sum(iter(partial(self._clear_page, queue), 0))
 
     @writing
     def _clear_page(self, queue: QueueName) -> int:
@@ -213,9 +242,9 @@ class ParkedMessages(Repository):
 
 def park(database: Database, messages: Sequence[Outgoing]) -> None:
     """Write messages at the end of their queues, in the present transaction."""
-    last_places = dict(look_up(database, _LAST_PLACE, _looks(sent.queue for sent in messages)))
+    last_places = look_up(database, _LAST_PLACE, _looks(sent.queue for sent in messages))
     # The time orders the messages of different queues, and the last place hides a slow clock.
-    first = max([micros(database.clock.now()), *last_places.values()]) + 1
+    first = max([micros(database.clock.now()), *(place for (place,) in last_places)]) + 1
 
     rows = [
         (message.id, sent.queue, _digest(message), place, message.run_id, encode(message))

@@ -21,7 +21,7 @@ from flowctl.state.calls.outbox import KEY, forget, keys, put, put_due, put_time
 from flowctl.state.db.bulk_sql import chunks, delete_rows, look_up
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros, moment
-from flowctl.state.db.rows import delete, select, server_time, update
+from flowctl.state.db.rows import delete, distinct_values, select, server_time, update
 from flowctl.state.db.traffic_tables import TimerRow
 
 _FIELDS = (TimerRow.queue, TimerRow.message, TimerRow.due_at, TimerRow.place)
@@ -116,6 +116,11 @@ class Timers(Repository):
             dropped = TimerRow.message_id.in_([sent.id for (sent,) in rows if names.cover(sent)])
             count += update(self.database, TimerRow, [dropped, *where], due_at=now)
         return count
+
+    @reading
+    def queues(self) -> list[QueueName]:
+        """Return the sorted names of the queues that have timers."""
+        return distinct_values(self.database, TimerRow.queue)
 
     @reading
     def counts(self, queues: Iterable[QueueName]) -> dict[QueueName, int]:

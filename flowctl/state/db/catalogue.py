@@ -865,6 +865,16 @@ TIMER = Declaration(
     messages=Messages("message_id"),
 )
 
+_DEAD_NAME = "'^[^.]+[.][^.]+[.][^.]+[.]dead$'"
+_TRASH_NAME = "'[.].+[.]trash[.][0-9a-f]{8}$'"
+
+
+def _visible_parked(reader: Reader) -> str:
+    # The trash of a deleted network is not that of the next one with its name.
+    hidden = f"SELECT queue FROM {reader.table('trash')} WHERE NOT ({_visible_trash(reader)})"
+    return f"{reader.has_prefix('queue')} AND queue NOT IN ({hidden})"
+
+
 PARKED_MESSAGE = Declaration(
     table=traffic_tables.ParkedMessageRow,
     network=InFullName("queue"),
@@ -874,11 +884,17 @@ PARKED_MESSAGE = Declaration(
         reads="operate",
         writes={
             "read": "SELECT (message_id, queue, place, run_id)",
-            "operate": "INSERT, DELETE",
-            "agent": "INSERT",
+            "send": "DELETE",  # a replay or a restart ends the dead letters that it repairs
+            "operate": "INSERT",
+            "agent": "INSERT, DELETE",
             "scheduler": "SELECT, INSERT, DELETE",
         },
+        limits={
+            "SELECT": if_limited(f"queue !~ {_TRASH_NAME} OR queue IN (SELECT queue FROM trash)"),
+            "DELETE": f"queue ~ {_DEAD_NAME} OR (SELECT flowctl_may('operate')) OR {ENDS_CALLS}",
+        },
     ),
+    scope=_visible_parked,
     renaming=_AS_MESSAGES,
     deletion=_AS_MESSAGES,
     retention=_HAS_NO_AGE,
@@ -1556,7 +1572,7 @@ TRASH = Declaration(
     scope=_visible_trash,
     renaming=ByCode("networks/name_changes.py", "Only the network follows, for the rights."),
     deletion=_NEEDED_BY_UNDO,
-    retention=ByCode("networks/journal.py", "A row is deleted after its queue at the broker."),
+    retention=ByCode("networks/journal.py", "A row is deleted after its messages."),
     backup=Backup.RESTORED,
 )
 

@@ -139,6 +139,16 @@ def among(database: Database, column: Any, keys: Iterable[str | int]) -> Any:
     return Expression(column, "", SQL(*database.driver.among(keys)))
 
 
+def distinct_values(database: Database, column: Any) -> list[Any]:
+    """Return the sorted texts in the first column of an index; each costs one step in it."""
+    values: list[Any] = []
+    last = ""
+    while rows := select(database, [column], column > last, order=[column], limit=1):
+        ((last,),) = rows
+        values.append(last)
+    return values
+
+
 def find[S: Struct](
     database: Database, struct: type[S], table: Any, kind: str, name: str, network: str = ""
 ) -> S:

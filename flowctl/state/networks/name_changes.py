@@ -54,6 +54,7 @@ from flowctl.state.db.traffic_tables import (
     FireRow,
     HeldCallRow,
     OutboxRow,
+    ParkedMessageRow,
     QueuedCallRow,
     ScheduleRow,
     SlotRow,
@@ -242,7 +243,7 @@ def _has_messages_to_move(database: Database, name: QueueName) -> bool:
     """
     queues = {
         queue
-        for table in (TimerRow, OutboxRow)
+        for table in (TimerRow, OutboxRow, ParkedMessageRow)
         for (queue,) in database.rows(
             table.select(table.queue).where(is_covered(table.queue, name)).distinct()
         )

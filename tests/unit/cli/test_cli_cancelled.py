@@ -26,7 +26,7 @@ def command(tmp_path: Path) -> Command:
     made.ok("-q", "send", "p.f", "1")
     with open_control(load({"FLOWCTL_HOME": str(made.home)}), name="test") as control:
         letters = [stores.outgoing(name, "w.p.f.dead", run_id=name) for name in (CANCELLED, OTHER)]
-        control.broker.publish(letters)
+        stores.enqueue(control, letters)
     made.ok("cancel", "--run", CANCELLED)
     return made
 

@@ -197,9 +197,7 @@ def test_the_scheduler_completes_the_interrupted_retry_of_a_step_without_a_dead_
     control = flow._control
     BROKEN.add("bad")
     handle = (work.s("bad") | work).send()
-    assert control.broker.remove(
-        QueueName("scopes.tasks.work.dead"), calls_at(handle, "work")[0].id
-    )
+    assert control.store.traffic.parked.delete_letters([calls_at(handle, "work")[0].id])
     BROKEN.clear()
     with monkeypatch.context() as outage:
         outage.setattr(control.broker, "publish", lose_connection)
@@ -250,7 +248,7 @@ def test_a_retried_call_has_all_its_automatic_retries_again(flow: LocalFlow, way
     dead = QueueName("bank.tasks.debit.dead")
     words = ["queue", "retry", dead] if way == "queue" else ["errors", "retry", step.id]
     for _ in range(2):
-        assert way != "record" or control.broker.remove(dead, step.id)
+        assert way != "record" or control.store.traffic.parked.delete_letters([step.id])
         assert run_command(control, words + ["--input", "2"] * (way == "input"))[0] == 0
         flow.advance("1m")
     assert ATTEMPTS == [1, 2, 3, 3, 4, 5, 5, 6, 7]

@@ -293,7 +293,7 @@ def test_a_clean_up_that_failed_after_a_cancellation_is_retried(
     assert failed.socket == "tasks.undo"
     assert len(queues.all_messages(control, "trips.tasks.undo.dead")) == 1
     if not has_letter:
-        control.broker.purge("trips.tasks.undo.dead")
+        control.store.traffic.parked.clear("trips.tasks.undo.dead")
     assert retry_checks.retriable(control, [failed]) == ([failed], [])
     broken.clear()
     retrying.retry(control, [failed], named=True)

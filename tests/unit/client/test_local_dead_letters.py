@@ -20,6 +20,7 @@ from flowctl.services.repairs import failed_calls, removed_failures, retry_check
 from flowctl.services.runs import tagged_cancellations
 from flowctl.services.runs.run_progress import RunProgress
 from flowctl.services.waits import waits
+from tests.support import stores
 from tests.unit.client.local_recipes import waiting, write
 from tests.unit.client.test_local_gathers import repair
 
@@ -152,7 +153,7 @@ def test_a_gather_fails_when_the_failure_of_its_stream_is_deleted(start):
 def test_an_awaited_failure_without_its_letter_stays_until_its_run_is_cancelled(start):
     with start(SOCKETS, ["each price", gather("wait")]) as flow:
         run, control = flow.send("p.each", [1, 2, 3]), flow._control
-        control.broker.purge(dead_queue("n.p.price"))
+        control.store.traffic.parked.clear(dead_queue("n.p.price"))
         for act in (retrying.retry, removed_failures.remove):
             with pytest.raises(Refused, match="whose dead letter is gone"):
                 act(control, errors(flow))
@@ -238,7 +239,7 @@ def test_a_failure_is_kept_as_long_as_its_dead_letter(start):
         flow.send("p.each", [1, 2])
         flow.send("p.price", 2)
         assert collect(flow) == [("p.price", CallStatus.FAILED)]
-        flow._control.broker.purge(dead_queue("n.p.price"))
+        flow._control.store.traffic.parked.clear(dead_queue("n.p.price"))
         assert collect(flow) == []
 
 
@@ -306,8 +307,8 @@ def test_no_copy_of_a_dead_letter_stays_after_an_edited_retry_or_a_removal(start
         control = flow._control
         dead = dead_queue(control.store.flows.sockets()[0].queue)
         (letter,) = queues.all_messages(control, dead)
-        control.broker.publish([Outgoing(queue=dead, message=letter)])  # as after a crash
-        assert len(queues.all_messages(control, dead)) == 2
+        stores.enqueue(control, [Outgoing(queue=dead, message=letter)])  # as after a crash
+        assert len(queues.all_messages(control, dead)) == 1
         if is_retried:
             retrying.retry(control, errors(flow), Payload(b"7"), named=True)
             flow.resume()

@@ -175,9 +175,7 @@ def test_a_value_whose_join_times_out_reaches_the_error_plug(failing: LocalFlow)
         failing.send("p.lonely", [{"id": size}, "x" * size], argument="left")
         failing.advance("2m")
     assert outline(failing.results("p.rescue")) == [[{"id": n}, ("x", n)] for n in SIZES]
-    assert not failing._control.broker.depth(["failing.p.lonely.dead"])[
-        "failing.p.lonely.dead"
-    ].ready
+    assert not failing._control.store.traffic.parked.queues()
 
 
 @pytest.mark.slow

@@ -79,7 +79,7 @@ def stopped_run(flow, shop):
     control, queue = flow._control, "shop.tasks.total"
     request(flow, "tasks.total", Desired.PAUSED)
     handle = shop.plugged.send(shop.Order(7, ["tea"]))
-    unrun_calls.end_orphaned(control, queue, [queues.all_messages(control, queue)])
+    unrun_calls.end_waiting(control, queue, [queues.all_messages(control, queue)])
     flow.resume()
     flow.failures()
     return calls.find(control, handle.id)
@@ -107,7 +107,7 @@ def test_removed_steps_are_omitted_only_if_they_fail_after_their_return(flow, sh
     control, queue = flow._control, "shop.tasks.price"
     request(flow, "tasks.price", Desired.PAUSED)
     handle = shop.price.map(items, on_failure="omit").send()
-    unrun_calls.end_orphaned(control, queue, [queues.all_messages(control, queue)])
+    unrun_calls.end_waiting(control, queue, [queues.all_messages(control, queue)])
     flow.resume()
     flow.failures()
     assert calls.find(control, handle.id).failure.type == "removed"

@@ -13,7 +13,6 @@ from flowctl.errors import InvalidInput, Refused
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId
 from flowctl.services.calls import publishing
-from flowctl.services.queues import backlog
 from flowctl.services.records import call_changes
 from flowctl.services.repairs import failed_calls, replays, retrying
 from flowctl.state.calls.failed_work import FailedWork, Finding, Work
@@ -166,7 +165,7 @@ def test_a_retry_is_refused_if_a_restart_overtakes_it(
     control = flow._control
     failed = failed_calls.failures(control, failed_calls.Choice())
     if not has_letter:
-        backlog.forget_letter(control, "tenants.tasks.charge.dead", first.id, 1)
+        control.store.traffic.parked.delete_letters([first.id])
     with monkeypatch.context() as patch:
         # The retry calls this after its own check for cancellations.
         patch.setattr(call_changes, "check_locks", lambda *_: start(task))
@@ -209,7 +208,7 @@ def fail_in_a_run(flow: LocalFlow, task: Any = charge) -> list[Call]:
     BROKEN.add("a")
     run_plan.send("send")
     (failed,) = failed_calls.failures(flow._control, failed_calls.Choice())
-    backlog.forget_letter(flow._control, f"tenants.{failed.socket}.dead", failed.id, 1)
+    flow._control.store.traffic.parked.delete_letters([failed.id])
     return [failed]
 
 

@@ -96,7 +96,9 @@ def test_a_living_worker_does_not_keep_messages_for_a_deleted_queue(control, clo
     commit_as_worker(control, outgoing())
     clock.pass_(6)
     sweep(control, FlowCache(control), clock.now(), 5)
-    assert [message.id for message in control.broker.peek("shop.unroutable")] == ["c1"]
+    assert [
+        message.id for message in control.store.traffic.parked.messages("shop.unroutable", 50)
+    ] == ["c1"]
 
 
 def test_a_slow_worker_with_many_messages_does_not_block_other_queues(
@@ -143,20 +145,20 @@ def test_entry_without_a_queue_yet_stays(control, clock, forget, declare):
     assert unsent_ids(control, clock) == ["c1"]
 
 
-def test_a_dead_letter_waits_for_its_missing_queue(control, clock, forget, declare):
+def test_a_dead_letter_that_an_earlier_release_has_left_is_parked(control, clock, declare):
     declare(parse={})
-    forget(outgoing("c1", f"{QUEUE}.dead"))
+    stores.leave_in_outbox(control.store, [outgoing("c1", f"{QUEUE}.dead")])
     clock.pass_(6)
-    with pytest.raises(PublishFailed, match="unroutable"):
-        sweep(control, FlowCache(control), clock.now(), 5)
-    assert unsent_ids(control, clock) == ["c1"]
+    sweep(control, FlowCache(control), clock.now(), 5)
+    assert unsent_ids(control, clock) == []
+    assert control.store.traffic.parked.letter_queues(["c1"]) == {"c1": f"{QUEUE}.dead"}
 
 
 def test_entry_for_a_deleted_queue_is_parked(control, clock, forget):
     forget(outgoing())
     clock.pass_(6)
     sweep(control, FlowCache(control), clock.now(), 5)
-    (message,) = control.broker.peek("shop.unroutable")
+    (message,) = control.store.traffic.parked.messages("shop.unroutable", 50)
     assert (message.id, message.origin, message.reason) == ("c1", QUEUE, "unroutable")
     assert unsent_ids(control, clock) == []
 

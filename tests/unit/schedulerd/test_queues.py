@@ -27,12 +27,12 @@ def sync(control):
 
 def test_queues_of_the_model_are_declared(control, clock, declare, sync):
     declare(parse={})
-    assert sync.run() == 2
-    assert control.broker.queues() == [QUEUE, QUEUE + ".dead"]
+    assert sync.run() == 1
+    assert control.broker.queues() == [QUEUE]
     assert sync.run() == 0
     control.broker.delete(QUEUE)
     clock.pass_(31)
-    assert sync.run() == 2
+    assert sync.run() == 1
     assert QUEUE in control.broker.queues()
 
 

@@ -19,6 +19,7 @@ from flowctl.services.leader.quiet_queues import ROUNDS
 from flowctl.services.leader.snapshot import SnapshotReader
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.queues.queues import QueueSync
+from tests.support import stores
 from tests.unit.schedulerd.test_queues import worker_beat
 
 NAMES = [f"p{number:02}" for number in range(ROUNDS)]
@@ -26,7 +27,7 @@ QUEUE, DEAD = "shop.p20.rows", "shop.p20.rows.dead"
 
 
 class Stand:
-    """Idle processors whose queues have a consumer; two queues have their turn in each check."""
+    """Idle processors whose queues have a consumer; one of them has its turn in each check."""
 
     def __init__(self, control: Control, clock: Any) -> None:
         self.control, self.clock = control, clock
@@ -36,7 +37,6 @@ class Stand:
         self.is_away = False
         for name in NAMES:
             self.depths |= {f"shop.{name}.rows": Depth(consumers=1)}
-            self.depths |= {f"shop.{name}.rows.dead": Depth()}
             self.report(name, pid=0)
 
     def report(self, name: str, *, pid: int, **values: Any) -> None:
@@ -79,8 +79,8 @@ def stand(
 def test_quiet_queues_are_checked_in_rotation_and_all_are_reported(stand: Stand) -> None:
     queried: set[str] = set()
     for _ in range(ROUNDS):
-        assert stand.check() == stand.depths
-        assert len(stand.queried) == 2
+        assert stand.check() == stand.depths | {f"{name}.dead": Depth() for name in stand.depths}
+        assert len(stand.queried) == 1
         queried |= stand.queried
     assert queried == set(stand.depths)
 
@@ -118,8 +118,10 @@ def test_a_dead_letter_of_a_worker_between_two_checks_is_seen_and_followed(stand
     stand.clock.pass_(1)
     stand.report("p20", pid=7)
     stand.report("p20", pid=0)
+    parked = stand.control.store.traffic.parked
     for ready in (1, 2, 0):
-        stand.depths[DEAD] = Depth(ready=ready)
+        parked.clear(DEAD)
+        parked.add([stores.outgoing(f"c{number}", DEAD) for number in range(ready)])
         assert stand.check()[DEAD].ready == ready
 
 
@@ -146,15 +148,15 @@ def test_all_queues_are_checked_after_an_outage(stand: Stand) -> None:
 
 def test_queues_are_declared_in_rotation_unless_one_is_missing(stand: Stand) -> None:
     sync = QueueSync(stand.control, FlowCache(stand.control), 30.0, stand.reader.quiet)
-    assert sync.run() == 2 * len(NAMES)
+    assert sync.run() == len(NAMES)
     stand.clock.pass_(30)
-    assert sync.run() == 2
+    assert sync.run() == 1
     stand.control.broker.delete(QUEUE)
     del stand.depths[QUEUE]
     while QUEUE in stand.check():
         pass
     stand.clock.pass_(30)
-    assert sync.run() == 3
+    assert sync.run() == 2
     assert QUEUE in stand.control.broker.queues()
 
 

@@ -17,7 +17,7 @@ from flowctl.services.leader.snapshot import SnapshotReader
 from schedulerd.fleet import fleet_health
 from schedulerd.fleet.planner import Planner
 from schedulerd.policy import Policy
-from tests.support.inbox import publish
+from tests.support import stores
 from tests.unit.schedulerd.test_queues import worker_beat
 
 NAMES = ("parse", "store")
@@ -118,7 +118,7 @@ def test_a_failed_worker_is_noticed_at_once_and_its_alert_outlasts_the_next_rest
 
 
 def test_a_dead_letter_is_noticed_without_a_report_of_a_worker(leader: Leader) -> None:
-    publish(leader.control.broker, "shop.parse.rows.dead", 1)
+    stores.enqueue(leader.control, [stores.outgoing("a", "shop.parse.rows.dead")])
     leader.run()
     assert ("queue", "shop.parse.rows.dead") in leader.alerts()
 

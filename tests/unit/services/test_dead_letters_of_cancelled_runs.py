@@ -10,6 +10,7 @@ from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import describe_left_out
 from tests.apps.billing_app import BROKEN, charge, flow
+from tests.support import stores
 from tests.support.stores import apply, finished_commit, outgoing, shop
 
 __all__ = ["flow"]
@@ -22,7 +23,7 @@ def dead(control: Control) -> str:
     """The dead letters of four runs; run `a` and call `b` were cancelled."""
     apply(control.store, shop())
     queues.ensure(control, [QUEUE, DEAD])
-    control.broker.publish([outgoing(name, DEAD, run_id=RunId(name)) for name in "abcd"])
+    stores.enqueue(control, [outgoing(name, DEAD, run_id=RunId(name)) for name in "abcd"])
     control.store.traffic.recorder.commit([finished_commit("a", run_id=RunId("a"))])
     cancellations.request_run(control, "a")
     control.store.traffic.cancels.cancel(CallId("b"))

@@ -9,6 +9,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.repairs import failed_calls, removed_failures, retry_checks, retrying
+from tests.support import stores
 from tests.support.stores import apply, finished_commit, ids, outgoing, shop
 
 
@@ -16,7 +17,7 @@ def test_only_calls_of_removed_sockets_are_left_out(control: Control) -> None:
     apply(control.store, shop())
     dead = "shop.store.save.dead"
     queues.ensure(control, [dead])
-    control.broker.publish([outgoing("gone", dead)])
+    stores.enqueue(control, [outgoing("gone", dead)])
     failure = Failure(type="KeyError", message="pot")
     for name, socket in (("gone", "store.save"), ("kept", "parse.rows")):
         values = {"run_id": RunId(name), "status": CallStatus.FAILED, "failure": failure}

@@ -47,7 +47,7 @@ def home(tmp_path: Path) -> Iterator[Home]:
         assert store.fleet.place([step], term=None) == []
         queues.declare(control, queues.specs_of(store.flows.sockets(), []))
         control.broker.publish([stores.outgoing("a", "shop.valve.in")])
-        control.broker.publish([stores.outgoing("b", "shop.parse.rows.dead")])
+        stores.enqueue(control, [stores.outgoing("b", "shop.parse.rows.dead")])
         term = store.scheduling.acquire("s1", 30.0).term
         monitor = alarms_of(control, term)
         assert monitor.run(home.clock.now())
@@ -56,7 +56,7 @@ def home(tmp_path: Path) -> Iterator[Home]:
         store.fleet.report("parse.deploy1", "shop", DeploymentStatus.ERROR, "ImportError: no smtp")
         live = health.with_live_status(control, "")
         store.flows.record_health({(item.network, item.name): Health.of(item) for item in live})
-        control.broker.publish([stores.outgoing("c", "shop.parse.rows.dead")])
+        stores.enqueue(control, [stores.outgoing("c", "shop.parse.rows.dead")])
         home.clock.pass_by(10)
         assert not monitor.run(home.clock.now())
         home.clock.pass_by(50)

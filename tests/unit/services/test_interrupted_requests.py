@@ -123,11 +123,11 @@ def test_an_answer_waits_for_the_database(
 def test_a_lost_connection_may_have_interrupted_a_change(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def lose_connection(_queue: str) -> int:
+    def lose_connection(*_args: object, **_options: object) -> int:
         raise BrokerUnavailable("the connection was lost")
 
     result = start_request(control, lambda queues: queues.purge(SOURCE))
-    monkeypatch.setattr(control.broker, "purge", lose_connection)
+    monkeypatch.setattr(control.broker, "drain", lose_connection)
     until(QueueRequests(control).run, "the request")
     with pytest.raises(Refused, match=r"the connection was lost: .* may have been deleted"):
         result.result(TIMEOUT)

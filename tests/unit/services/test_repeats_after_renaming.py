@@ -9,6 +9,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
 from flowctl.services.repairs import failed_calls, removed_failures, replays, retrying
+from tests.support import stores
 from tests.support.stores import apply, finished_commit, outgoing, processor, shop
 
 
@@ -29,7 +30,7 @@ def fail(me: Control, name: str, socket: str = "store.save", network: str = "sho
     me.store.traffic.recorder.commit([failed])
     dead = f"{network}.{socket}.dead"
     queues.ensure(me, [dead])
-    me.broker.publish([outgoing(name, dead, run_id=RunId(name))])
+    stores.enqueue(me, [outgoing(name, dead, run_id=RunId(name))])
 
 
 def waiting_ids(me: Control, queue: str) -> list[str]:

@@ -24,6 +24,7 @@ from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.repairs import failed_calls, replay_plans, replay_sending, replays
+from tests.support import stores
 from tests.support.stores import NOON, apply, call, message, shop
 
 FAILED = {"status": CallStatus.FAILED, "failure": Failure(type="KeyError", message="pot")}
@@ -112,7 +113,7 @@ def test_a_failed_call_returns_from_its_dead_letter(control: Control) -> None:
     record(control, "a", given=StoredInput(), **FAILED)
     queues.ensure(control, ["shop.parse.rows.dead"])
     letter = message("a", run_id="a", reason="KeyError: pot")
-    control.broker.publish([Outgoing(queue="shop.parse.rows.dead", message=letter)])
+    stores.enqueue(control, [Outgoing(queue="shop.parse.rows.dead", message=letter)])
     assert [found.id for found in replay_sending.carry_out(control, plan(control))] == ["a"]
     assert queues.all_messages(control, "shop.parse.rows.dead") == []
     assert plan(control).skipped == {Skip.UNFINISHED: ["a"]}
@@ -229,7 +230,7 @@ def test_a_version_without_calls_names_those_with_some(control: Control) -> None
 
 def test_dead_letters_without_a_record_have_no_version(control: Control) -> None:
     queues.ensure(control, ["shop.parse.rows.dead"])
-    control.broker.publish([Outgoing(queue="shop.parse.rows.dead", message=message("a"))])
+    stores.enqueue(control, [Outgoing(queue="shop.parse.rows.dead", message=message("a"))])
     every = failed_calls.Choice()
     assert len(failed_calls.unrecorded(control, every)) == 1
     for which in (CallFilter(version=7), CallFilter(tags=("4711",))):

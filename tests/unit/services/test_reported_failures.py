@@ -78,8 +78,6 @@ class Shop:
     def _run(self, sent: Outgoing) -> None:
         message, traffic, now = sent.message, self.control.store.traffic, self.control.clock.now()
         if sent.queue.endswith(".dead"):
-            queues.ensure(self.control, [sent.queue])
-            self.control.broker.publish([sent])
             return
         route = self.routes[sent.queue]
         end = CallEnd(now, now, 0.0, Value(message.body))
@@ -124,7 +122,7 @@ def test_each_step_succeeds_once_whichever_failure_is_retried(shop: Shop, socket
 
 def test_a_step_without_its_dead_letter_continues_its_canvas(shop: Shop) -> None:
     shop.send("outer.start")
-    shop.control.broker.remove("shop.p.mail.dead", shop.failed("p.mail")[0].id)
+    shop.control.store.traffic.parked.delete_letters([shop.failed("p.mail")[0].id])
     shop.broken.clear()
     shop.retry(shop.failed())
     assert (shop.succeeded, shop.failed()) == (["p.charge", "p.mail", "p.log"], [])

@@ -81,19 +81,14 @@ def test_only_queues_that_flowctl_uses_are_declared(
     control: Control, queues: RequestedQueues
 ) -> None:
     stores.apply(control.store, stores.shop())
-    used = {
-        "shop.parse.rows",
-        "shop.parse.rows.dead",
-        f"{QUEUES[0]}.trash.0123abcd",
-        "shop.unroutable",
-    }
-    queues.declare([QueueSpec(name=name) for name in (*used, "shop.other")])
-    assert set(control.broker.queues()) == used | set(QUEUES)
+    names = ("shop.parse.rows", "shop.parse.rows.dead", "shop.unroutable", "shop.other")
+    queues.declare([QueueSpec(name=name) for name in names])
+    assert set(control.broker.queues()) == {"shop.parse.rows", *QUEUES}
 
 
 def test_only_trash_is_deleted_with_its_messages(control: Control, queues: RequestedQueues) -> None:
     (filled, empty), trash = QUEUES, f"{QUEUES[0]}.trash.0123abcd"
-    queues.declare([QueueSpec(name=trash)])
+    control.broker.declare([QueueSpec(name=trash)])
     send(control, "1", "2")
     control.broker.move(filled, trash, limit=1)
     assert queues.delete_all(QUEUES) == 1

@@ -93,7 +93,7 @@ def test_a_call_whose_message_is_not_published_yet_is_queued(
 
 def test_a_dead_letter_without_a_record_has_failed(control: Control, save: Socket) -> None:
     letter = stores.outgoing(new_id(), f"{save.queue}.dead", reason="expired")
-    control.broker.publish([letter])
+    stores.enqueue(control, [letter])
     found = queued.find(control, letter.message.id).call
     assert (found.status, found.failure and found.failure.type) == ("failed", "expired")
 

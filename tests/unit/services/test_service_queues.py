@@ -5,6 +5,7 @@ import pytest
 from flowctl.model.calls.messages import Message
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
+from tests.support import stores
 from tests.support.stores import apply, outgoing, shop
 
 QUEUE = "shop.store.save"
@@ -24,12 +25,13 @@ def ids(control: Control, queue: str) -> list[str]:
 
 def test_dead_letters_of_a_plug_that_is_gone_go_to_their_socket(control: Control) -> None:
     plug = "shop.parse.rows-store.save"
-    control.broker.publish(
+    stores.enqueue(
+        control,
         [
             outgoing("a", DEAD, origin="shop.gone"),
             outgoing("b", DEAD, origin=plug),
             outgoing("c", DEAD, origin=QUEUE),
-        ]
+        ],
     )
     assert queues.retry(control, DEAD, []) == {QUEUE: 2, plug: 1}
     assert (ids(control, QUEUE), ids(control, plug), ids(control, DEAD)) == (["a", "c"], ["b"], [])

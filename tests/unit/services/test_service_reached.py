@@ -5,7 +5,6 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from flowctl.broker.base import QueueSpec
 from flowctl.errors import RecipeError, Refused, TimedOut
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
@@ -102,7 +101,7 @@ def test_wait_ends_with_the_status_of_every_processor(control: Control) -> None:
 
 def test_dead_letters_never_go_to_the_queue_of_a_deleted_plug(control: Control) -> None:
     queues.ensure(control, [PLUG, DEAD])
-    control.broker.publish([stores.outgoing("a", PLUG), stores.outgoing("b", DEAD, origin=PLUG)])
+    stores.enqueue(control, [stores.outgoing("a", PLUG), stores.outgoing("b", DEAD, origin=PLUG)])
     stores.apply(control.store, stores.shop(plugs=()))
     assert queues.count_waiting(control, [PLUG]) == {PLUG: 1}, "the queue is there, with what waits"
     assert queues.retry(control, DEAD, []) == {"shop.store.save": 1}
@@ -117,8 +116,7 @@ def test_dead_letters_never_go_to_the_queue_of_a_deleted_plug(control: Control) 
 
 def test_dead_letters_of_a_deleted_socket_stay(control: Control) -> None:
     gone = "shop.old.do.dead"
-    control.broker.declare([QueueSpec(name=gone)])
-    control.broker.publish([stores.outgoing("a", gone)])
+    stores.enqueue(control, [stores.outgoing("a", gone)])
     with pytest.raises(Refused, match=f"the socket of {gone} was removed"):
         queues.retry(control, gone, [])
     assert queues.count_waiting(control, [gone]) == {gone: 1}

@@ -1,13 +1,12 @@
 """Which failures are meant: those that still wait for somebody."""
 
 from datetime import timedelta
-from functools import partial
 from typing import Any
 
 import pytest
 from msgspec import structs
 
-from flowctl.errors import Refused, TimedOut
+from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.inputs import keep
@@ -15,15 +14,15 @@ from flowctl.model.calls.messages import Failure, Outgoing, Payload
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
-from flowctl.services import waiting
-from flowctl.services.calls import cancellations, letter_lookup
+from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.records import call_pages
 from flowctl.services.repairs import failed_calls, removed_failures, retry_checks, retrying
 from flowctl.services.repairs.failed_calls import Choice
 from flowctl.state.calls.settlements import Repair, Settlement
-from tests.support.stores import NOON, apply, finished_commit, message, outgoing, shop
+from tests.support import stores
+from tests.support.stores import NOON, apply, finished_commit, message, shop
 
 
 @pytest.fixture
@@ -101,93 +100,7 @@ def test_failures_behind_many_that_were_answered_are_found(
     assert ids(control, Choice(filter=CallFilter(limit=1))) == ["old"]
 
 
-def test_dead_letters_of_deleted_failures_are_removed_in_queue_order(
-    control: Control, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    dead = "shop.store.save.dead"
-    queues.ensure(control, [dead])
-    control.store.traffic.recorder.commit(
-        [failed_commit(f"a{number}", socket="store.save") for number in range(4)]
-    )
-    control.broker.publish([outgoing(f"a{number}", dead) for number in (2, 0, 3, 1)])
-    gone: list[str] = []
-    remove = control.broker.remove
-
-    def record_removal(queue: str, message_id: str) -> bool:
-        gone.append(message_id)
-        return remove(queue, message_id)
-
-    monkeypatch.setattr(control.broker, "remove", record_removal)
-    chosen = failed_calls.failures(control, Choice(names=("a0", "a1", "a2")))
-    assert removed_failures.remove(control, chosen) == 3
-    assert gone == ["a2", "a0", "a1"]
-    assert [message.id for message in queues.peek(control, dead)] == ["a3"]
-
-
 DEAD = "shop.store.save.dead"
-
-
-def fail_without_publishing(control: Control) -> Outgoing:
-    """Record a failure as a worker does, which then publishes the dead letter that this returns."""
-    queues.ensure(control, ["shop.store.save", DEAD])
-    letter = outgoing("a1", DEAD, origin="shop.store.save", reason="KeyError")
-    commit = failed_commit("a1", socket="store.save")
-    control.store.traffic.recorder.commit([structs.replace(commit, outgoing=(letter,))])
-    return letter
-
-
-@pytest.mark.parametrize(
-    ("act", "queued"), [(retrying.retry, ["a1"]), (removed_failures.remove, [])]
-)
-def test_a_dead_letter_that_is_on_its_way_is_awaited(
-    control: Control, monkeypatch: pytest.MonkeyPatch, act: Any, queued: list[str]
-) -> None:
-    letter, until = fail_without_publishing(control), waiting.until
-
-    def publish(_sentence: str) -> None:
-        control.broker.publish([letter])
-        control.store.traffic.outbox.mark_sent([letter])
-
-    monkeypatch.setattr(waiting, "until", partial(until, on_change=publish))
-    act(control, failed_calls.failures(control, Choice()))
-    assert control.store.traffic.outbox.unsent_owners([DEAD]) == {}
-    assert queues.peek(control, DEAD) == []
-    assert [message.id for message in queues.peek(control, "shop.store.save")] == queued
-
-
-def test_a_dead_letter_that_does_not_arrive_is_not_replaced_by_a_new_call(
-    control: Control, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    letter = fail_without_publishing(control)
-    monkeypatch.setattr(letter_lookup, "LETTER_TIMEOUT", 0.01)
-    found = failed_calls.failures(control, Choice())
-    with pytest.raises(TimedOut, match="the dead letter of a1 has not reached its queue"):
-        retrying.retry(control, found, Payload(body=b"1"))
-    assert queues.peek(control, "shop.store.save") == []
-    control.broker.publish([letter])  # its worker died before it could clear the outbox
-    assert [repeat.id for repeat in retrying.retry(control, found)] == ["a1"]
-
-
-@pytest.mark.parametrize(
-    "act", [partial(retrying.retry, edited=Payload(body=b"1")), removed_failures.remove]
-)
-def test_one_reading_of_the_dead_letters_finds_all_copies(
-    control: Control, monkeypatch: pytest.MonkeyPatch, act: Any
-) -> None:
-    letter = fail_without_publishing(control)
-    control.broker.publish([letter])
-    control.broker.publish([letter])
-    control.store.traffic.outbox.mark_sent([letter])
-    failed = failed_calls.failures(control, Choice())
-    readings, read = [], queues.all_messages
-    monkeypatch.setattr(
-        queues, "all_messages", lambda *args: readings.append(args[1]) or read(*args)
-    )
-    assert len(queues.peek(control, DEAD)) == 2
-    readings.clear()
-    act(control, failed)
-    assert readings == [DEAD]
-    assert queues.peek(control, DEAD) == []
 
 
 def test_dead_letters_without_records_are_selected_retried_and_removed(control: Control) -> None:
@@ -195,7 +108,7 @@ def test_dead_letters_without_records_are_selected_retried_and_removed(control: 
     queues.ensure(control, [dead])
     control.store.traffic.recorder.commit([failed_commit("kept", socket="store.save")])
     reasons = {"kept": "KeyError: pot", "a1": "KeyError: pot", "b1": "OSError: full"}
-    control.broker.publish([
+    stores.enqueue(control, [
         Outgoing(queue=dead, message=structs.replace(message(name), reason=reason, sent_at=NOON))
         for name, reason in reasons.items()
     ])  # fmt: skip

@@ -32,7 +32,7 @@ from flowctl.base.text.formatting import plural, size
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import InvalidInput, Refused, Unavailable
 from flowctl.features.backup.services.received_messages import WorkerSurvey
-from flowctl.model.addresses import QueueName, replaced_queue
+from flowctl.model.addresses import QueueName, is_parked, replaced_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.backups import MANUAL, BackupRecord
@@ -46,7 +46,7 @@ from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.requests.sent_messages import LEASE
 lazy from flowctl.base.text import texts
 lazy from flowctl.features.backup.services import task_files
-lazy from flowctl.services.queues import backlog, queues
+lazy from flowctl.services.queues import backlog, parking, queues
 lazy from flowctl.services.values import collection
 lazy from flowctl.state.db import catalogue
 
@@ -351,13 +351,14 @@ def _refuse_daemons(control: Control) -> None:
 
 
 def _declare(control: Control) -> None:
-    """Declare all queues, as the scheduler would move messages of missing ones aside."""
+    """Declare all queues, and park the dead letters and the trash that a broker has had."""
     flows = control.store.flows
     specs = queues.specs_of(flows.sockets(), flows.plugs())
     known = {spec.name for spec in specs}
     queues.declare(control, specs)
-    others = [QueueSpec(name=name) for name in queues.every_queue(control) if name not in known]
-    queues.declare(control, others)
+    others = [name for name in queues.every_queue(control) if name not in known]
+    queues.declare(control, [QueueSpec(name=name) for name in others if not is_parked(name)])
+    parking.park_outbox(control)
 
 
 def contents(stream: BinaryIO, name: str, *, keep: Collection[str] = ()) -> Contents:

@@ -292,9 +292,10 @@ class AlertMonitor:
         }
         self._histories = histories
 
-        return dict(
-            pair for spec in model.queues for pair in queue_readings(spec, depths, histories, now)
-        )
+        # The broker has a queue for dead letters only after a `ttl`.
+        declared = {spec.name: spec for spec in model.queues}
+        specs = (declared.get(name) or QueueSpec(name=name) for name in model.owners)
+        return dict(pair for spec in specs for pair in queue_readings(spec, depths, histories, now))
 
     def _schedules(
         self, model: CachedFlows, processors: Iterable[Processor], now: datetime

@@ -129,7 +129,7 @@ def test_table_of_tasks_shows_all_figures_and_leads_to_the_failure(home: Home, w
 def test_panels_state_no_other_count_than_the_card(home: Home) -> None:
     sample_applications.saas(home.control)
     letters = f"saas.{FAILING}.dead"
-    home.control.broker.publish([stores.outgoing(f"late{n}", letters) for n in range(2)])
+    stores.enqueue(home.control, [stores.outgoing(f"late{n}", letters) for n in range(2)])
 
     async def play(shown: Screen) -> None:
         view = await open_graph(shown, "saas")

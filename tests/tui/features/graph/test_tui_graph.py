@@ -250,7 +250,7 @@ def test_keys_jump_to_problems_and_the_bottleneck(ref: Home) -> None:
         assert shown.graph_widget.cursor == Item("score")
         dead = Outgoing(queue="ref.sink_db.do.dead", message=made[0])
         queues.ensure(ref.control, [dead.queue])
-        ref.control.broker.publish([dead])
+        stores.enqueue(ref.control, [dead])
         await screen.read_again()
         await screen.until_shows("1 dead letter")
         await screen.press("g", "n")

@@ -151,22 +151,6 @@ def test_a_message_that_becomes_a_timer_in_an_outage_leaves_no_error(
     assert (len(diverted), errors) == (1, [])
 
 
-def test_a_late_queue_gets_nothing_although_it_exists(done: SimpleQueue[OutputBatch]) -> None:
-    broker = Broker(q=9, other=9)
-    late = {"q"}
-    checks = threading.Semaphore(0)
-    sender = outputs(broker, done, late_queues=lambda: checks.release() or frozenset(late))
-    sender.publish([held := batch("a"), beside := batch("x", queue="other")])
-    assert done.get(timeout=TIMEOUT) is beside
-    assert all(checks.acquire(timeout=TIMEOUT) for _ in range(3))
-    assert broker.next(1) == ["x"]
-    assert broker.taken.empty()
-    assert done.empty()
-    late.clear()
-    assert broker.next(1) == ["a"]
-    assert done.get(timeout=TIMEOUT) is held
-
-
 def test_after_a_lost_connection_all_is_published_again_as_repeats(
     done: SimpleQueue[OutputBatch],
 ) -> None:

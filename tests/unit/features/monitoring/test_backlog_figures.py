@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from flowctl.base.config.settings import load
-from flowctl.broker.base import QueueSpec
 from flowctl.features.monitoring.services import flows, overview, queue_rates, resource_usage
 from flowctl.features.monitoring.services.task_loads import TaskMeter
 from flowctl.features.monitoring.text.overview import with_present_backlog
 from flowctl.model.cluster.charts import Chart, Series, Unit
 from flowctl.services.control import Control, open_control
+from tests.support import stores
 from tests.support.approvals import SOCKET, request
 from tests.support.command import Command
 from tests.support.stores import NOON, outgoing
@@ -40,8 +40,7 @@ def control(command: Command, tmp_path: Path) -> Iterator[Control]:
         command.ok("send", "parse.rows", "1", *options)
     with open_control(load({"FLOWCTL_HOME": str(tmp_path / "home")}), name="test") as control:
         control.store.traffic.approvals.arrive([request(letter * 32) for letter in "abc"])
-        control.broker.declare([QueueSpec(name=f"{SOCKET}.dead")])
-        control.broker.publish([outgoing("letter", f"{SOCKET}.dead")])
+        stores.enqueue(control, [outgoing("letter", f"{SOCKET}.dead")])
         yield control
 
 

@@ -54,8 +54,8 @@ def cluster(control: Control) -> Control:
     control.store.call_totals.record(places, Mark(), term=lease.term)
     for queue, count in (("shop.store.save", 2), ("shop.parse.rows.dead", 3)):
         control.broker.declare([QueueSpec(name=queue)])
-        control.broker.publish(
-            [stores.outgoing(f"{queue}{number}", queue) for number in range(count)]
+        stores.enqueue(
+            control, [stores.outgoing(f"{queue}{number}", queue) for number in range(count)]
         )
     alert = Alert(
         rule="adaptor-failing", kind="adaptor", network="", object=ODD, severity="warning",

@@ -27,6 +27,7 @@ from flowctl.model.summaries import Trend
 from flowctl.planning.health import Health
 from flowctl.services.control import Control, open_control
 from flowctl.services.queues import queues
+from tests.support import stores
 from tests.support.stores import (
     NOON,
     apply,
@@ -195,7 +196,7 @@ def wait_in_join(control: Control, run: str, seconds: float) -> None:
 
 def test_cards_have_all_held_work_and_recent_traffic(control: Control) -> None:
     hold(control, 7)
-    control.broker.publish([outgoing(f"d{n}", "shop.store.save.dead") for n in range(3)])
+    stores.enqueue(control, [outgoing(f"d{n}", "shop.store.save.dead") for n in range(3)])
     control.store.timers.add(
         [outgoing("t", QUEUE, 60.0), *(outgoing(id_, QUEUE, 60.0, attempt=2) for id_ in "uv")]
     )

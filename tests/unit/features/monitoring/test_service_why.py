@@ -97,7 +97,7 @@ def test_a_task_is_explained_without_the_dead_letters_of_others(control: Control
         control.store, NetworkSpec(name="shop", processors=(stores.processor("p", "a", "b"),))
     )
     queues.ensure(control, ["shop.p.b.dead"])
-    control.broker.publish([stores.outgoing("x", "shop.p.b.dead")])
+    stores.enqueue(control, [stores.outgoing("x", "shop.p.b.dead")])
     for name, is_named in (("p", True), ("p.b", True), ("p.a", False)):
         texts = [finding.text for finding in why(control, f"shop/{name}")[1]]
         assert ("1 dead letter in shop.p.b.dead" in texts) is is_named

@@ -11,6 +11,7 @@ from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.queues import queues
+from tests.support import stores
 from tests.support.stores import outgoing
 
 DEAD = "shop.parse.rows.dead"
@@ -27,7 +28,7 @@ class Leader:
         before = len(self.changes())
         self.control.clock.pass_(after)
         name = self.control.clock.monotonic()
-        self.control.broker.publish([outgoing(f"{name}-{n}", DEAD) for n in range(failures)])
+        stores.enqueue(self.control, [outgoing(f"{name}-{n}", DEAD) for n in range(failures)])
         self.monitor.run(self.control.clock.now())
         return len(self.changes()) - before
 
@@ -54,7 +55,7 @@ def test_a_later_failure_is_reported_once(leader: Leader, control: Control, term
 
 
 def test_a_failure_is_reported_although_earlier_ones_were_removed(leader: Leader) -> None:
-    leader.control.broker.purge(DEAD)
+    leader.control.store.traffic.parked.clear(DEAD)
     assert [leader.turn(5), leader.turn(5, failures=1)] == [0, 1]
 
 

@@ -1,29 +1,27 @@
-"""Queues without a consumer.
+"""The names of the queues whose socket, plug or network was removed.
 
-Their socket, plug or network was removed while messages waited in them.
-
-RabbitMQ cannot list queues over AMQP, so their names come from the events of the removals. Those
-events expire; `remember` records a queue again that still holds messages then.
-
-A message whose plug was removed on its way goes to the queue `parked` of its network.
+The scheduler parks their messages, so the database has most names. But RabbitMQ cannot list queues
+over AMQP. Until their messages are parked, the names come from the events of the removals.
 """
 
 from collections.abc import Collection, Iterable, Iterator
-from datetime import datetime
+from contextlib import suppress
 
+from flowctl.errors import StateDenied
 from flowctl.model.addresses import (
     QueueName,
     dead_queue,
+    is_dead,
     is_trash,
     named_queue,
-    parked_queue,
+    network_of,
     replaced_queue,
     split_queue,
+    unroutable_queue,
 )
 from flowctl.model.calls.calls import Event
 from flowctl.model.summaries import QueueRow
 from flowctl.services.control import Control
-lazy from flowctl.services.queues import backlog
 
 LEFT = "left"
 """The role of such a queue, and the action of the event that records it."""
@@ -39,27 +37,40 @@ _PAGE = 1000
 
 def rows(control: Control, network: str, known: Collection[QueueName]) -> list[QueueRow]:
     """Return the queues that are not `known` and may hold messages, in a network or in all."""
-    by_name = {
-        row.name: row
-        for row in map(_parked_row, _networks(control))
-        if network in ("", row.network)
-    }
-    for event in _events(control, network):
-        by_name |= {row.name: row for row in _of(event)}
-    for name in control.broker.queues():
-        row = _row(name)
-        if not is_trash(name) and network in ("", row.network):
-            by_name.setdefault(name, row)
-    unknown = (row for name, row in by_name.items() if name not in known)
-    return [row for row in unknown if replaced_queue(row.name) not in known]
+    traffic = control.store.traffic
+    names = {name for event in _events(control, network) for name in _of(event)}
+    names.update(unroutable_queue(present.name) for present in control.store.flows.networks())
+    names.update(control.broker.queues())
+    for table in (traffic.parked, control.store.timers, traffic.left_values):
+        with suppress(StateDenied):
+            names.update(table.queues())
+
+    unknown = (name for name in names if name not in known and replaced_queue(name) not in known)
+    left = [_row(name) for name in sorted(unknown) if not is_trash(name)]
+    return [row for row in left if network in ("", row.network)]
 
 
 def may_exist(control: Control, network: str) -> bool:
     """Return whether a network, or any, may have such queues; the broker is not asked."""
-    return any(
+    parked = control.store.traffic.parked.queues()
+    left = (name for name in parked if not (is_dead(name) or is_trash(name)))
+    return any(network in ("", network_of(name)) for name in left) or any(
         control.store.events.list(kind=kind, action=action, network=network, limit=1)
         for kind, action in _REMOVAL_EVENTS
     )
+
+
+def record_unparked(control: Control, network: str = "") -> None:
+    """Record again the queues whose messages are still at the broker, before events expire.
+
+    Raises:
+        BrokerUnavailable: it does not answer, so the events are still needed.
+    """
+    names = {name for event in _events(control, network) for name in _of(event)}
+    known = {socket.queue for socket in control.store.flows.sockets(network)}
+    known |= {plug.queue for plug in control.store.flows.plugs(network)}
+    depths = control.broker.depth(sorted(names - known)) if names else {}
+    record(control, [name for name, depth in depths.items() if depth.total])
 
 
 def record(control: Control, queues: Iterable[QueueName]) -> None:
@@ -84,32 +95,10 @@ def record(control: Control, queues: Iterable[QueueName]) -> None:
     )
 
 
-def remember(control: Control, before: datetime, network: str = "") -> None:
-    """Record again the queues that still contain messages and are only known from older events.
-
-    Raises:
-        BrokerUnavailable: it does not answer, so the events are still needed.
-    """
-    latest: dict[QueueName, datetime] = {}
-    for event in _events(control, network):
-        for row in _of(event):
-            latest[row.name] = max(event.at, latest.get(row.name, event.at))
-    old = [name for name, at in latest.items() if at < before]
-    depths = backlog.depths(control, old) if old else {}
-    record(control, [name for name, depth in depths.items() if depth.total])
-
-
-def _networks(control: Control) -> list[str]:
-    return [network.name for network in control.store.flows.networks()]
-
-
-def _parked_row(network: str) -> QueueRow:
-    return QueueRow(parked_queue(network), network, LEFT, "messages of removed plugs")
-
-
 def _row(queue: QueueName) -> QueueRow:
     network, owner = split_queue(queue)
-    return QueueRow(queue, network, LEFT, owner)
+    is_unroutable = queue == unroutable_queue(network)
+    return QueueRow(queue, network, LEFT, "messages of removed plugs" if is_unroutable else owner)
 
 
 def _events(control: Control, network: str) -> Iterator[Event]:
@@ -125,14 +114,13 @@ def _events(control: Control, network: str) -> Iterator[Event]:
             last = page[-1].id if page else 0
 
 
-def _of(event: Event) -> Iterator[QueueRow]:
-    """Yield the queues that an event names."""
+def _of(event: Event) -> list[QueueName]:
+    """Return the queues that an event names."""
     if event.kind == "network":
-        yield _parked_row(event.object)
-        return
+        return [unroutable_queue(event.object)]
     if event.kind == "queue":
-        yield _row(QueueName(event.object))
-    yield from map(_row, of_object(event.network, event.kind, event.object))
+        return [QueueName(event.object)]
+    return of_object(event.network, event.kind, event.object)
 
 
 def of_object(network: str, kind: str, name: str) -> list[QueueName]:

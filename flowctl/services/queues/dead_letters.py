@@ -1,0 +1,66 @@
+"""Finds the queues to which dead letters return; a letter has the name of its time."""
+
+from collections.abc import Callable, Iterable
+from functools import cache
+
+from flowctl.errors import Refused
+from flowctl.model.addresses import QueueName, live_queue, network_of, queue_of
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.networks.naming import resolve_target
+from flowctl.services.control import Control
+lazy from flowctl.services import object_names
+lazy from flowctl.services.queues import queues
+
+
+def return_queues(control: Control, dead: QueueName, letters: Iterable[Message]) -> list[Outgoing]:
+    """Return dead letters with the queues that they came from, and declare these queues.
+
+    Each follows its plug to a new name. If the plug is gone, it goes to the queue of its socket.
+
+    Raises:
+        Refused: the socket is gone as well.
+    """
+    socket_queue = live_queue(dead)
+    present_origin = origin_finder(control, socket_queue)
+    present = queues.model_queue_names(control)
+
+    def target_of(letter: Message) -> QueueName:
+        # The queue of a deleted plug may still exist, but has no consumer.
+        origin = present_origin(letter.origin)
+        return origin if origin in present else socket_queue
+
+    returning = [Outgoing(queue=target_of(letter), message=letter) for letter in letters]
+    if returning and socket_queue not in present:
+        noun = object_names.words(control, network_of(dead)).socket
+        raise Refused(
+            f"the {noun} of {dead} was removed",
+            remedy=f"flowctl queue move {dead} QUEUE, or purge it",
+        )
+
+    queues.ensure(control, {sent.queue for sent in returning})
+    return returning
+
+
+def origin_finder(control: Control, socket_queue: QueueName) -> Callable[[QueueName], QueueName]:
+    """Return a function that gives the present name of the queue that a dead letter came from.
+
+    The dead letters are those of the socket with `socket_queue`.
+
+    If several objects have had that name, it is the one that leads to the socket, or else the
+    socket itself.
+    """
+    history = control.store.renaming.history()
+
+    @cache
+    def find(origin: QueueName) -> QueueName:
+        meanings = history.meanings(origin)
+        if len(meanings) == 1:
+            return meanings[0] or socket_queue
+        inbound = {
+            plug.queue
+            for plug in control.store.flows.plugs()
+            if queue_of(*resolve_target(plug.network, plug.spec)) == socket_queue
+        }
+        return next((name for name in meanings if name in inbound), socket_queue)
+
+    return find
