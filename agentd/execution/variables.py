@@ -12,6 +12,7 @@ from flowctl.base.text.secret_variables import secret_parts
 from flowctl.errors import Refused
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.file_variables import ALL, variables_of
 from flowctl.model.networks.secret import SecretReference
 from flowctl.services.access.secret_keys import PrivateKeys
 
@@ -81,6 +82,18 @@ def selected_variables(
 
 
 def _file_values(assignment: Assignment, secret: str, key_file: str) -> dict[str, str]:
+    """Return the variables of a file, with those that a rollback has brought back."""
+    values = _stored_values(assignment, secret, key_file)
+    fingerprint = next(one.fingerprint for one in assignment.secrets if one.name == secret)
+
+    restored = dict[str, str]()
+    for variable, (source, name) in variables_of(fingerprint).restored.items():
+        former = _stored_values(assignment, source, key_file)
+        restored = former | restored if name == ALL else restored | {variable: former[name]}
+    return restored | values
+
+
+def _stored_values(assignment: Assignment, secret: str, key_file: str) -> dict[str, str]:
     try:
         return decoding.decode(secret_value(assignment, secret, key_file).encode(), dict[str, str])
     except msgspec.MsgspecError:

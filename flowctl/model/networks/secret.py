@@ -12,6 +12,8 @@ MAX_SIZE = 64 * 1024
 """Maximum bytes of a value; Linux limits a variable to 128 KiB."""
 SHELL_SECRET = "shell-variables"
 """The default secret for variables of the shell."""
+FORMER = "@"
+"""Marks the names of former values of an `env_file`; see `file_variables.py`."""
 
 
 class SecretReference(Struct, frozen=True):
@@ -45,6 +47,16 @@ class Secret(Struct, frozen=True, kw_only=True):
     fingerprint: str = ""
     """For the values of an `env_file`: a salted, slow hash, by which plans recognise changes.
     A private instance marks the values that it has taken from variables."""
+
+    @property
+    def is_former(self) -> bool:
+        """Whether it has the former values of an `env_file`, which only a rollback needs."""
+        return FORMER in self.name
+
+    @property
+    def own_name(self) -> str:
+        """The name for which it is encrypted; former values keep that of their file's secret."""
+        return self.name.partition(FORMER)[0]
 
 
 class SecretKey(Struct, frozen=True, kw_only=True):

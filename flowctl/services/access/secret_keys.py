@@ -39,7 +39,7 @@ class PrivateKeys:
             Refused: its key is not in the file, or it was not encrypted for this secret.
             Misconfigured: the file cannot be used.
         """
-        name = address_of(secret.network, secret.name)
+        name = address_of(secret.network, secret.own_name)
         private = None
         with suppress(Misconfigured):  # the file may have been repaired since
             private = _keys_by_id(self._read_text, self._path).get(secret.key_id)

@@ -220,7 +220,7 @@ def reencrypt(control: Control) -> tuple[str, list[str]]:
         if secret.key_id == newest.id:
             return secret
         value = private.decrypt(secret)
-        address = address_of(secret.network, secret.name)
+        address = address_of(secret.network, secret.own_name)
         encrypted = encryption.encrypt(value, newest.public_key, address)
         return structs.replace(secret, key_id=newest.id, encrypted=encrypted)
 

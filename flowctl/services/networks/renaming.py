@@ -209,7 +209,7 @@ def _for_network(control: Control, old: str, new: str) -> list[Secret]:
     Raises:
         Refused: this host cannot decrypt them.
     """
-    secrets = control.store.secrets.list_secrets(old)
+    secrets = control.store.secrets.list_with_former(old)
     if not secrets:
         return []
     keys = PrivateKeys(control.settings.secret_keys)
@@ -220,7 +220,7 @@ def _for_network(control: Control, old: str, new: str) -> list[Secret]:
             network=new,
             key_id=key.id,
             encrypted=encryption.encrypt(
-                keys.decrypt(secret), key.public_key, address_of(new, secret.name)
+                keys.decrypt(secret), key.public_key, address_of(new, secret.own_name)
             ),
         )
         for secret in secrets

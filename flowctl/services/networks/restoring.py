@@ -2,29 +2,55 @@
 
 from msgspec import structs
 
+from flowctl.base.text.formatting import first_of
 from flowctl.model.networks.commit import Checkout
+from flowctl.model.networks.file_variables import ALL
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.changes.diff import with_edited
 from flowctl.services.control import Control
 from flowctl.services.networks import versions
 from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.versions import VersionAddress, require_existing, versioned_address
 from flowctl.services.sources.planned_code import Origin
-lazy from flowctl.services.networks import applying, network_edits, stable_versions, waiting_work
+lazy from flowctl.recipe.changes import operator_changes
+lazy from flowctl.services.networks import (
+    applying,
+    network_edits,
+    rollbacks,
+    stable_versions,
+    waiting_work,
+)
+lazy from flowctl.services.sources import former_variables
 
 
 def plan(control: Control, text: str, *, force: bool = False) -> Plan:
     """Plan to make a version of a network, or of one processor, the present one.
 
-    With `force`, it may remove sockets and plugs for which work still waits.
+    If that undoes a release, what operators have changed since stays. With `force`, it may remove
+    sockets and plugs for which work still waits, and use secrets that may have been rotated.
 
     Raises:
         NotFound: there is no such version, or it has expired.
         RecipeError: the network would be invalid.
+        Refused: the version would lack a variable.
     """
     version_address = versioned_address(control, text)
     target = require_existing(versions.spec(control, version_address), version_address)
-    change: network_edits.Edit = lambda _present: target  # noqa: E731
-    if version_address.processor:
-        change = network_edits.with_processor_restored(target.processors[0])
+    number = version_address.number or 0
+    later = rollbacks.changes_after(control, target.name, number)
+    # Otherwise the user means to undo just the changes of operators.
+    is_rollback = any(rollbacks.is_release(control, entry) for entry in later)
+    kept = list[operator_changes.Field]()
+
+    def change(present: NetworkSpec) -> NetworkSpec:
+        version = target
+        if version_address.processor:
+            version = network_edits.with_processor_restored(target.processors[0])(present)
+        fields = rollbacks.set_by_operators(control, present, later) if is_rollback else []
+        if fields and present.processors:
+            version, kept[:] = operator_changes.kept_in_version(version, fields)
+        return version
+
     planned = network_edits.edit(
         control,
         version_address.network,
@@ -34,13 +60,40 @@ def plan(control: Control, text: str, *, force: bool = False) -> Plan:
     )
     recipe = structs.replace(planned.recipe, checkout=_restored_checkout(control, version_address))
     planned = structs.replace(planned, recipe=recipe)
+    planned = _with_variables(control, planned, version_address, force=force)
+    if kept:
+        planned = planned.with_notice(f"changed since, and kept: {first_of([*map(str, kept)], 10)}")
     if force:
         planned = waiting_work.forced(control, planned)
 
-    if rollout := stable_versions.rollout_of(control, target.name, version_address.number or 0):
+    if rollout := stable_versions.rollout_of(control, target.name, number):
         text = f"{version_address} has the code of canary {rollout.name}, which was not promoted"
         return planned.with_warning(text)
     return planned
+
+
+def _with_variables(
+    control: Control, planned: Plan, version_address: VersionAddress, *, force: bool
+) -> Plan:
+    """Return a plan that brings back the variables which releases have removed since a version."""
+    spec, files = planned.recipe.spec, planned.env_files
+    if files is None or planned.stable is None:
+        return planned
+
+    restored = require_existing(spec, version_address)
+    number = version_address.number or 0
+    files.restored = former_variables.plan(control, planned.stable, restored, number, force=force)
+    if not files.restored:
+        return planned
+
+    edited = files.edited()
+    for change in planned.changes.of("processor"):
+        edited[change.name] = tuple(dict.fromkeys((*edited.get(change.name, ()), *change.edited)))
+    changes = with_edited(planned.changes, spec, {name: one for name, one in edited.items() if one})
+
+    names = sorted({name for of_file in files.restored.values() for name in of_file})
+    text = "the former variables of the env files" if ALL in names else first_of(names, 10)
+    return structs.replace(planned, changes=changes).with_notice(f"brought back: {text}")
 
 
 def _restored_checkout(control: Control, version_address: VersionAddress) -> Checkout | None:

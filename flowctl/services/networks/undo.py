@@ -7,6 +7,7 @@ undone together. An undo is itself an entry; the two entries name each other in 
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from datetime import datetime
 from itertools import chain, islice
 
@@ -20,6 +21,7 @@ from flowctl.model.addresses import is_trash
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import (
     FOLLOW,
+    KEEP_CODE,
     RELEASING,
     SAME_FILES,
     WITHDRAW,
@@ -43,6 +45,7 @@ from flowctl.services.networks.networks import refuse_while_waiting
 from flowctl.services.networks.plans import Plan
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.sources.planned_code import Origin
+lazy from flowctl.recipe.changes import operator_changes
 lazy from flowctl.recipe.load.validate import validate
 lazy from flowctl.services import change_log
 lazy from flowctl.services.cluster import socket_pauses
@@ -51,10 +54,12 @@ lazy from flowctl.services.networks import (
     release_checks,
     renamed_queues,
     renaming,
+    rollbacks,
     rollout_ends,
     stable_versions,
 )
 lazy from flowctl.services.queues import backlog, queues, trash
+lazy from flowctl.services.sources import former_variables
 
 _RECENT = 500
 _OPERATED = frozenset({"requested", "gate", "pause", "serving", "lock"})
@@ -421,6 +426,8 @@ class _UndoPlan(Struct, frozen=True, kw_only=True):
     spec: NetworkSpec
     """The target, or an empty network if it is deleted."""
     changes: Changes
+    differences: tuple[Difference, ...]
+    """Those of the entry; of a release, with what operators have set since."""
 
 
 def _reverse_network_change(control: Control, entry: Entry, *, is_redo: bool, force: bool) -> None:
@@ -434,6 +441,7 @@ def _reverse_network_change(control: Control, entry: Entry, *, is_redo: bool, fo
     planned = _plan(control, entry, is_redo=is_redo)
     _refuse_invalid(control, entry, planned, verb=verb, force=force)
     release_checks.enforce(control, _as_plan(planned, force=force))
+    variables = _former_variables(control, entry, planned, is_redo=is_redo, force=force)
 
     def work() -> tuple[None, Entry]:
         _refuse_concurrent(control, entry)
@@ -443,14 +451,47 @@ def _reverse_network_change(control: Control, entry: Entry, *, is_redo: bool, fo
         is_current = control.store.revision() == revision
         current = planned if is_current else _plan(control, entry, is_redo=is_redo)
         _carry_out(control, current, control.clock.now() if is_redo else entry.at)
+        former_variables.store(control, entry.network, variables)
+
+        carried_out = replace(entry, differences=current.differences)
         if planned.changes.names:
             result = change_log.described_changes(planned.changes)
         else:
-            result = describe_change(_differences_of(entry, is_redo=is_redo)) or "done"
-        return None, _reversal_entry(control, entry, result, is_redo=is_redo)
+            result = describe_change(_differences_of(carried_out, is_redo=is_redo)) or "done"
+        return None, _reversal_entry(control, carried_out, result, is_redo=is_redo)
 
     control.store.journal.keep(work)
     renamed_queues.follow_changes(control, planned.changes)
+
+
+def _former_variables(
+    control: Control, entry: Entry, planned: _UndoPlan, *, is_redo: bool, force: bool
+) -> former_variables.Restored:
+    """Return the variables that the processors get back whose release is undone or redone."""
+    if not (planned.present and entry.version and rollbacks.is_release(control, entry)):
+        return {}
+    changed = {change.name for change in planned.changes.of("processor")}
+    processors = tuple(spec for spec in planned.spec.processors if spec.name in changed)
+    target = replace(planned.spec, processors=processors)
+    version = entry.version if is_redo else entry.version - 1
+    return former_variables.plan(control, planned.present.spec, target, version, force=force)
+
+
+def _with_operator_changes(
+    control: Control, entry: Entry, present: DesiredState | None
+) -> tuple[Difference, ...]:
+    """Return the differences of a change, so that the undo of a release keeps later settings."""
+    if (
+        present
+        and entry.version
+        and entry.action not in KEEP_CODE
+        and rollbacks.is_release(control, entry)
+    ):
+        with suppress(NotFound):  # a later change has expired
+            later = rollbacks.changes_after(control, entry.network, entry.version)
+            fields = rollbacks.set_by_operators(control, present.spec, later)
+            return operator_changes.kept_in_differences(entry.differences, fields)
+    return entry.differences
 
 
 def _as_plan(planned: _UndoPlan, *, force: bool) -> Plan:
@@ -494,8 +535,9 @@ def _plan(control: Control, entry: Entry, *, is_redo: bool) -> _UndoPlan:
     present = control.store.journal.desired_state(entry.network)
     if present and (rollout := _later_canary(control, entry)):
         present = replace(present, spec=control.store.rollouts.stable_spec(rollout))
+    changed = _with_operator_changes(control, entry, present)
     try:
-        target = revert(present, entry.differences, again=is_redo)
+        target = revert(present, changed, again=is_redo)
     except Conflict as error:
         # The usual advice, to undo the later change, would release the withdrawn code.
         if not is_redo and (withdrawn := _withdrawn_rollout(control, entry)):
@@ -505,11 +547,15 @@ def _plan(control: Control, entry: Entry, *, is_redo: bool) -> _UndoPlan:
 
     spec = target.spec if target else NetworkSpec(name=entry.network)
     if present is None:
-        return _UndoPlan(present=None, target=target, spec=spec, changes=diff(None, spec))
+        return _UndoPlan(
+            present=None, target=target, spec=spec, changes=diff(None, spec), differences=changed
+        )
     used = [processor.name for processor in present.spec.processors]
     names = in_turn(new_names(_differences_of(entry, is_redo=is_redo)), used)
     changes = replace(diff(with_new_names(present.spec, names), spec), names=names)
-    return _UndoPlan(present=present, target=target, spec=spec, changes=changes)
+    return _UndoPlan(
+        present=present, target=target, spec=spec, changes=changes, differences=changed
+    )
 
 
 def _refuse_concurrent(control: Control, entry: Entry) -> None:

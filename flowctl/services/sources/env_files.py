@@ -28,12 +28,14 @@ from flowctl.base.system import ssh_calls
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import InvalidInput, Refused, TooLarge
 from flowctl.model.addresses import address_of
+from flowctl.model.networks.file_variables import hash_of, with_variables
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.secret import MAX_SIZE, MIN_LENGTH, EnvFile, Secret, SecretReference
 from flowctl.services.control import Control
 lazy from flowctl.base.text import environments, secret_variables, texts
 lazy from flowctl.recipe.dependencies import unused_settings
 lazy from flowctl.services.access import secret_values
+lazy from flowctl.services.sources import former_variables
 
 SHELL = "variables of the shell"
 """What plans name instead of a file."""
@@ -60,13 +62,17 @@ class EnvFiles:
     """The values in `env` that `env_secrets.py` has replaced, by their secrets."""
     encrypted: dict[str, Secret] = field(default_factory=dict, repr=False)
     """Those of `changed` that a saved plan has; their values are unknown."""
+    restored: dict[str, dict[str, tuple[str, str]]] = field(default_factory=dict)
+    """The variables that a rollback brings back; see `former_variables.py`."""
     warnings: list[str] = field(default_factory=list)
 
     def edited(self) -> dict[str, tuple[str, ...]]:
         """Return the changed files by processor."""
         paths = {
             processor.name: tuple(
-                file.path or SHELL for file in processor.env_file if file.secret in self.changed
+                file.path or SHELL
+                for file in processor.env_file
+                if file.secret in self.changed or file.secret in self.restored
             )
             + (VARIABLES,)
             * any(
@@ -115,11 +121,34 @@ class EnvFiles:
 
     def store(self, control: Control) -> None:
         """Set the secrets, in the transaction that applies the plan."""
-        for name, (value, fingerprint) in self.changed.items():
+        if self.restored:
+            former_variables.store(control, self.spec.name, self.restored)
+
+        for name, (value, text) in self.changed.items():
             if name in self.encrypted:
                 control.store.secrets.save(self.encrypted[name])
                 continue
+            fingerprint = text if name in self.variables else self._with_names(control, name)
             secret_values.set_value(control, address_of(self.spec.name, name), value, fingerprint)
+
+    def _with_names(self, control: Control, name: str) -> str:
+        """Keep what a rollback needs of a file's stored values, and return the new fingerprint."""
+        value, fingerprint = self.changed[name]
+        network = self.spec.name
+        old = next(
+            (one for one in control.store.secrets.list_secrets(network) if one.name == name), None
+        )
+        stored = old.fingerprint if old else ""
+
+        def were_stored(values: Mapping[str, str]) -> bool:
+            return stored.startswith(fingerprint_of(_as_secret(values), stored))
+
+        latest = control.store.journal.entries(network=network, versions=True, limit=1)
+        version = max((entry.version for entry in latest), default=0) + 1
+        variables = former_variables.replace_values(
+            control, old, json.loads(value), version, were_stored
+        )
+        return with_variables(fingerprint, variables)
 
 
 def plan(
@@ -301,7 +330,7 @@ def _taken_from_shell(text: str, source: str) -> Iterator[str]:
 def _emptied(values: Mapping[str, str], from_shell: Collection[str], stored: str) -> list[str]:
     """Return the empty variables from the shell that have a value by the `stored` fingerprint."""
     empty = [name for name in from_shell if stored and not values[name]]
-    if filled := stored.split(":", 2)[2:]:
+    if filled := hash_of(stored).split(":", 2)[2:]:
         return [name for name in empty if name in filled[0].split(",")]
     # Releases up to 0.9.0 have stored no names, and most shells have some empty variable.
     return [name for name in empty if _CREDENTIAL.search(name) or not any(values.values())]

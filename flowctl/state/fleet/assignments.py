@@ -18,6 +18,7 @@ from flowctl.model.calls.queue_switches import read_successors
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.rollouts import CanarySide, Leftovers, Rollout, with_code_of
+from flowctl.model.networks.file_variables import variables_of
 from flowctl.model.networks.flow import (
     NetworkSpec,
     Plug,
@@ -254,7 +255,13 @@ def _secrets(
         return {}
     where = SecretRow.network == network, SecretRow.name.in_(names)
     secrets = load(database, Secret, SecretRow, *where)
-    return {name: tuple(secret for secret in secrets if secret.name in used[name]) for name in used}
+
+    sources = (
+        one for secret in secrets for one in variables_of(secret.fingerprint).restored.values()
+    )
+    if former := sorted({name for name, _ in sources}.difference(names)):
+        secrets += load(database, Secret, SecretRow, where[0], SecretRow.name.in_(former))
+    return {name: tuple(one for one in secrets if one.own_name in used[name]) for name in used}
 
 
 def _unpaced_plugs(database: Database, network: str, sockets: Sequence[Socket]) -> frozenset[str]:

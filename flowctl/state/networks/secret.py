@@ -6,6 +6,7 @@ from msgspec import structs
 
 from flowctl.errors import NotFound
 from flowctl.model.cluster.alerts import StoredChannel
+from flowctl.model.networks.file_variables import last_version_of, variables_of
 from flowctl.model.networks.flow import Network, Processor
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.secret import Secret, SecretKey
@@ -47,6 +48,11 @@ class Secrets(Repository):
     @reading
     def list_secrets(self, network: str = "") -> list[Secret]:
         """Return the secrets of a network, or of all."""
+        return [secret for secret in self.list_with_former(network) if not secret.is_former]
+
+    @reading
+    def list_with_former(self, network: str = "") -> list[Secret]:
+        """Return the same with the former values of env files."""
         where = within(SecretRow, network=network)
         return load(
             self.database, Secret, SecretRow, *where, order=(SecretRow.network, SecretRow.name)
@@ -84,13 +90,34 @@ class Secrets(Repository):
         return self._replace_executors(secret.network, secret.name)
 
     @writing
+    def keep_former(self, former: Secret, oldest_version: int) -> None:
+        """Store the former values of a file, and delete those that no version has any more."""
+        restored = variables_of(former.fingerprint).restored.values()
+        needed = {name for name, _ in restored}
+        for old in self._former(former.network, former.own_name):
+            if old.name == former.name:  # the first values of that version are the right ones
+                return
+            if last_version_of(old) < oldest_version and old.name not in needed:
+                self._delete_row(old.network, old.name)
+        insert(self.database, SecretRow, [structs.asdict(former)])
+
+    def _former(self, network: str, name: str) -> list[Secret]:
+        stored = self.list_with_former(network)
+        return [secret for secret in stored if secret.is_former and secret.own_name == name]
+
+    def _delete_row(self, network: str, name: str) -> bool:
+        return bool(
+            delete(self.database, SecretRow, *exactly(SecretRow, network=network, name=name))
+        )
+
+    @writing
     def reencrypt(self, encrypt_again: Callable[[Secret], Secret]) -> list[Secret]:
         """Encrypt all values with another key, and return the secrets that had an older one.
 
         `encrypt_again` returns a secret with the same value. Executors are not replaced.
         """
         bump_revision(self.database)  # before the read, so that nobody sets a value in between
-        known = self.list_secrets()
+        known = self.list_with_former()
         changed = [new for old in known if (new := encrypt_again(old)).key_id != old.key_id]
 
         for secret in changed:
@@ -120,7 +147,9 @@ class Secrets(Repository):
             NotFound: it does not exist.
         """
         bump_revision(self.database)
-        if not delete(self.database, SecretRow, *exactly(SecretRow, network=network, name=name)):
+        for former in self._former(network, name):
+            self._delete_row(network, former.name)
+        if not self._delete_row(network, name):
             near = nearest(name, [secret.name for secret in self.list_secrets(network)])
             raise NotFound("secret", name, near=near, remedy="flowctl secret ls")
         return self._replace_executors(network, name)

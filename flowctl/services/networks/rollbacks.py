@@ -1,0 +1,37 @@
+"""What `restore` and the undo of a release share: the old code gets today's conditions.
+
+These are the changes of operators (`recipe/changes/operator_changes.py`), and the present values of
+variables (`sources/former_variables.py`).
+"""
+
+from collections.abc import Sequence
+
+from flowctl.model.cluster.journal import Entry
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.changes import operator_changes
+from flowctl.recipe.changes.operator_changes import Field
+from flowctl.services.control import Control
+
+
+def is_release(control: Control, entry: Entry) -> bool:
+    """Return whether a change is a release, or has undone or redone one."""
+    if entry.undoes and not operator_changes.is_release(entry):
+        originals = control.store.journal.entries(before=entry.undoes + 1, limit=1)
+        return any(operator_changes.is_release(one) for one in originals if one.id == entry.undoes)
+    return operator_changes.is_release(entry)
+
+
+def set_by_operators(control: Control, present: NetworkSpec, later: Sequence[Entry]) -> list[Field]:
+    """Return the fields that those of some changes have set that are no releases."""
+    entries = (entry for entry in later if not is_release(control, entry))
+    return operator_changes.in_effect(present, entries)
+
+
+def changes_after(control: Control, network: str, version: int) -> list[Entry]:
+    """Return the changes of a network's recipe after a version, newest first.
+
+    Raises:
+        NotFound: there is no such version, or it has expired.
+    """
+    changed = control.store.journal.since_version(network, version)[1]
+    return changed[:-1] if version else changed
