@@ -107,7 +107,7 @@ def test_calls_whose_tags_are_unknown_end_and_are_erased(flow: LocalFlow) -> Non
 def test_a_rule_follows_the_new_name_of_its_app(flow: LocalFlow) -> None:
     control = flow._control
     app.cancel_runs(TAG)
-    assert run_command(control, ["rename", "app", "tenants", "clients"])[0] == 0
+    assert run_command(control, ["rename", "app", "tenants", "clients", "--force"])[0] == 0
     _, keys = control.store.traffic.cancels.cancelled_after(0, "clients")
     assert [key.partition("/")[0] for key in keys] == ["tagged"]
     assert len(control.store.traffic.tag_requests.rules("clients")) == 1
