@@ -20,11 +20,7 @@ from typing import Any
 from agentd.execution.frames import Kind
 from agentd.worker.executors.executor import Executor
 from agentd.worker.executors.fork_servers import ForkServers
-from agentd.worker.executors.previous_version import (
-    PreviousVersion,
-    is_blocked_by_previous,
-    start_outage,
-)
+from agentd.worker.executors.previous_version import PreviousVersion, start_outage
 from agentd.worker.executors.process import ExecutorProcess, Phase
 from agentd.worker.executors.suspects import Suspects
 from flowctl.errors import FlowError
@@ -206,6 +202,8 @@ class Pool:
     def _start_missing(self, desired: int, now: float) -> None:
         current = self._active(is_outdated=False)
         outdated = self._active(is_outdated=True)
+        if self.previous and self.previous.gives_way and self._has_outdated_processes():
+            return
 
         # The next call must not run beside one that still cleans up.
         missing = desired - len(current) - len(self._in_phase(Phase.INTERRUPTED))
@@ -224,6 +222,11 @@ class Pool:
         if self.is_waiting and outdated:
             self._free_gpus(outdated)
 
+    def _has_outdated_processes(self) -> bool:
+        is_left = any(executor.process.is_outdated for executor in self._executors.values())
+        # The server of a failed start ends at once, so a remaining one has the previous version.
+        return is_left or any(s is not self.forks.current for s in self.forks.servers.values())
+
     def _free_gpus(self, outdated: list[Executor]) -> None:
         """End one outdated executor for the first new one, unless another is ending already."""
         if len(outdated) < len(self._executors) or self._leaving:
@@ -234,7 +237,7 @@ class Pool:
 
     def _refill(self, previous: PreviousVersion, missing: int, now: float) -> None:
         """Replace outdated executors that have ended, or timeouts would empty the pool."""
-        if now < previous.outage.retry_at:
+        if previous.gives_way or now < previous.outage.retry_at:
             return
 
         missing -= previous.given_up + len(self._in_phase(Phase.INTERRUPTED))
@@ -303,6 +306,8 @@ class Pool:
         elif self.previous is None:
             previous.version = previous.version or self._version
             self.previous = previous
+        if self.previous:
+            self.previous.is_cleared = False
 
         for executor in self._active(is_outdated=False):
             if previous and executor.process.phase is _READY:
@@ -313,8 +318,7 @@ class Pool:
 
     def _end_previous(self) -> None:
         self.previous = None
-        for executor in self._active(is_outdated=True):
-            self.retire(executor)
+        self._retire_surplus(self._active(is_outdated=True), 0)
 
     def _end_outage(self) -> None:
         self.start_error = ""
@@ -420,11 +424,15 @@ class Pool:
         self._retire_fork_server()  # the code may have been repaired by the next attempt
         self.start_error = reason
         self._renewals = 0
-        if self.previous and is_blocked_by_previous(reason):
+
+        if self.previous:
+            self.previous.judge_failure(reason)
+        if self.previous and self.previous.gives_way:
             # No error yet: it is that of the release only if the next attempt fails, too.
             log.warning("ending the previous version, which may hold what the new one needs")
             self.start_error = ""
-            self._end_previous()
+            self._retire_surplus(self._active(is_outdated=True), 0)
+
         return self._outage.record_failure(now)
 
     def record_outdated_failure(self, reason: str, now: float) -> None:

@@ -29,14 +29,25 @@ class PreviousVersion:
     """Executors that have ended to leave their GPUs to the new version; they are not replaced."""
     outage: Outage = field(default_factory=start_outage)
     """Its own failed starts, as when the files of a `path` source were edited."""
+    gives_way: bool = False
+    """Whether its executors end for one attempt, because they may hold a port or a lock."""
+    is_cleared: bool = False
+    """Whether that attempt has failed for the same kind of reason, so that they are no cause."""
+
+    def judge_failure(self, reason: str) -> None:
+        """Set `gives_way` after a failed start of the new version."""
+        is_held = _is_held_resource(reason)
+        if self.gives_way:
+            self.is_cleared = is_held
+        self.gives_way = is_held and not self.is_cleared
 
 
-def is_blocked_by_previous(reason: str) -> bool:
+def _is_held_resource(reason: str) -> bool:
     """Return whether a start has failed for a port, lock or device that only one process can have.
 
-    >>> is_blocked_by_previous("OSError: [Errno 98] Address already in use")
+    >>> _is_held_resource("OSError: [Errno 98] Address already in use")
     True
-    >>> is_blocked_by_previous("ImportError: no x\\n    except BlockingIOError:")
+    >>> _is_held_resource("ImportError: no x\\n    except BlockingIOError:")
     False
     """
     return bool(_HELD_RESOURCE.search(reason.partition("\n")[0]))

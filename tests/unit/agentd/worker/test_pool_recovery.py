@@ -201,6 +201,15 @@ def test_old_executors_end_if_they_hold_the_port_that_the_new_ones_need() -> Non
     assert host.seconds_until(lambda: host.serving() == ["second"] * SIZE) <= 3
 
 
+def test_old_executors_return_if_another_program_holds_the_port() -> None:
+    host = broken_release("OSError: [Errno 98] Address already in use")
+    host.run(4)
+    for _ in range(200):
+        host.tick()
+        assert host.serving() == ["first"] * SIZE
+    assert "Address already in use" in host.pool.start_error
+
+
 def test_old_executors_follow_a_lower_concurrency() -> None:
     host = broken_release()
     host.pool.size = 3
