@@ -50,7 +50,9 @@ lazy from flowctl.services.networks import (
     webhook_addresses,
 )
 lazy from flowctl.services.records import call_selectors
-lazy from flowctl.services.repairs import failed_calls, failures, replay_plans, replay_sending
+lazy from flowctl.services.repairs import failed_calls, failures
+lazy from flowctl.services.repairs import plans as repair_plans
+lazy from flowctl.services.repairs.replaying import ReplayMatching
 lazy from flowctl.services.runs import found_runs, run_list, tagged_cancellations, tagged_deletions
 lazy from flowctl.services.waits import waits
 
@@ -281,12 +283,13 @@ class Flow:
         """
         control = self._session.control
         chosen = call_selectors.selecting(control, CallFilter(), tags, ran_by)
-        planned = replay_plans.plan(control, chosen)
+        planned = repair_plans.plan(control, ReplayMatching(chosen))
+        effects = planned.replay_effects()
         if not dry_run:
             database.require_own_schema(control)
             _log_warnings(planned.warnings)
-            replay_sending.carry_out(control, planned)
-        return planned
+            repair_plans.carry_out(control, planned)
+        return effects
 
     def explain_errors(
         self,

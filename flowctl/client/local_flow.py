@@ -86,7 +86,7 @@ lazy from flowctl.services.calls import (
 )
 lazy from flowctl.services.local import imported_code, private_instances, run_recipe
 lazy from flowctl.services.records import keys
-lazy from flowctl.services.repairs import handled_failures
+lazy from flowctl.services.repairs.failures import is_passed_on
 
 _ALL = 1 << 30
 
@@ -367,7 +367,7 @@ class LocalFlow:
         plugs = self._networks[call.network].plugs
         if any(plug.kind is PlugKind.ERROR and plug.source == call.socket for plug in plugs):
             return True
-        return bool(handled_failures.handlers(self._control, [call]))
+        return is_passed_on(self._control, call)
 
     def _warn_of_retries(self) -> None:
         if not self._networks:

@@ -7,7 +7,7 @@ imported when these run, so that `flowctl scale` starts quickly.
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from flowctl.base.text.formatting import with_article
 from flowctl.errors import InvalidInput
@@ -26,6 +26,8 @@ lazy from flowctl.services.networks import (
     webhook_addresses,
 )
 lazy from flowctl.services.queues import queues
+lazy from flowctl.services.repairs import plans as repair_plans
+lazy from flowctl.services.repairs.retry_plans import RetryLetters
 
 if TYPE_CHECKING:
     from flowctl.model.calls.call_queries import CancelledCall
@@ -130,21 +132,36 @@ def _set_agent_state(desired: Desired, *, move: bool = False) -> Run:
     return lambda control, name, _: fleet.request_agent(control, name, desired, move=move)
 
 
+class Moved(NamedTuple):
+    """The outcome of a move of messages, or of a retry of dead letters."""
+
+    queue: str
+    """The target of the move, or the queue of the dead letters."""
+    messages: int
+    notes: list[str]
+    """What was left out."""
+
+
 def _purge_queue(control: Control, name: str, _argument: str) -> int:
     """Return the number of messages."""
     return queues.purge(control, queues.find(control, name))
 
 
-def _retry_dead_letters(control: Control, name: str, _argument: str) -> tuple[str, int]:
-    """Return the queue of the dead letters and their number."""
+def _retry_dead_letters(control: Control, name: str, _argument: str) -> Moved:
     queue = queues.find(control, name, dead=True)
-    return queue, sum(queues.retry(control, queue, []).values())
+    return _retry_letters(control, RetryLetters(queue), queue)
 
 
-def _move_messages(control: Control, name: str, target: str) -> tuple[str, int]:
-    """Return the target queue and the number of messages."""
-    goal = queues.find(control, target)
-    return goal, queues.move(control, queues.find(control, name), goal, [])
+def _move_messages(control: Control, name: str, target: str) -> Moved:
+    source, goal = queues.find(control, name), queues.find(control, target)
+    if RetryLetters.is_move(source, goal):
+        return _retry_letters(control, RetryLetters(source, target=goal), goal)
+    return Moved(goal, queues.move(control, source, goal, []), [])
+
+
+def _retry_letters(control: Control, repair: RetryLetters, queue: str) -> Moved:
+    planned = repair_plans.plan(control, repair)
+    return Moved(queue, repair_plans.carry_out(control, planned).count, planned.notes)
 
 
 def _cancel_call(control: Control, name: str, _argument: str) -> CancelledCall:

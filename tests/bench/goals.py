@@ -72,6 +72,10 @@ def of(name: str) -> Value:
     return lambda figures: figures.get(name)
 
 
+def _among_many(retry: str) -> Value:
+    return ratio(f"repairs/{OURS}/{retry}, among 20,000", f"repairs/{OURS}/{retry}, among 20")
+
+
 def ratio(one: str, other: str) -> Value:
     """Divide two figures of the same run."""
 
@@ -350,4 +354,8 @@ GOALS = (
     Goal("24f", "wait of one call beside another task's backlog", _ordinary("rare"), 0.5, unit="s"),
     Goal("24g", "mixed traffic: time that executors are idle beside a waiting call", _ordinary("mixed idle"), 3, unit="%"),
     Goal("24h", "mixed traffic: mean wait, compared with an ideal dispatcher", _ordinary("mixed wait"), 1.2, unit="x"),
+    Goal("25a", "CPU time of `errors rm --all` for 20,000 failures, with both servers", of(f"repairs/{OURS}/errors rm --all, 20,000 failures"), 10, unit="s"),
+    Goal("25b", "the same for `cancel --tag`", of(f"repairs/{OURS}/cancel --tag, 20,000 failures"), 10, unit="s"),
+    Goal("25c", "CPU time of `errors retry ID` among 20,000 failures, compared with 20", _among_many("errors retry ID"), 1.2, unit="x"),
+    Goal("25d", "the same for `errors retry --tag` with one match", _among_many("errors retry --tag"), 1.2, unit="x"),
 )  # fmt: skip

@@ -25,6 +25,7 @@ from tests.bench import (
     planner,
     recording,
     releases,
+    repairs,
     retention,
     schedules,
     startup,
@@ -102,6 +103,7 @@ _PUBLISHED = {
     "large": Part(large.measure, "many processors, agents and calls", limit=3600.0),
     "workers": Part(workers.measure, "200 workers on a Postgres with 100 connections"),
     "backlog": Part(backlog.measure, "a million messages that wait", limit=1800.0),
+    "repairs": Part(repairs.measure, "20,000 failures", limit=1800.0, method=repairs.METHOD),
     "retention": Part(retention.measure, "deletion; the size of a database under steady traffic"),
 }
 """The pages show their figures, so they are measured for each release."""

@@ -99,6 +99,9 @@ def _complete_tables(record: dict[str, Any]) -> dict[str, str]:
         "trip": by_pair(figures, "trip", "median of 400 round trips"),
         "payloads": payloads(figures),
         "causes": causes(figures),
+        "repairs": by_pair(
+            figures, "repairs", "seconds of CPU time of the command and the servers"
+        ),
         "tags": by_pair(figures, "tags", "a tag on every run"),
         "celery": celery(figures),
         "partitions": partitions(figures),

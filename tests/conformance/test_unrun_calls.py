@@ -52,6 +52,7 @@ from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.support import stores
 from tests.support.accounts import Team
+from tests.support.repairs import retry_letters
 from tests.support.stores import apply, processor
 
 SCATTER = PlugSpec(source="a.split", target="b.work")
@@ -137,7 +138,7 @@ def test_an_expired_message_fails_once_and_again_after_a_retry(control: Control)
     scheduler(control).run()
     assert len(queues.peek(control, "n.b.work-error-a.report")) == 1
 
-    queues.retry(control, f"{WORK}.dead", [])
+    retry_letters(control, f"{WORK}.dead", [])
     assert end_of(control, pending.ids[0]) == ("queued", "")
     wait_for_expiry()
     assert end_of(control, pending.ids[0]) == ("failed", "expired")

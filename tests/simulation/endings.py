@@ -16,7 +16,7 @@ from flowctl.model.calls.values import JSON
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from flowctl.services.queues import cancelled_runs, queues
+from flowctl.services.queues import queues
 from flowctl.services.repairs import (
     failed_calls,
     handled_failures,
@@ -26,9 +26,12 @@ from flowctl.services.repairs import (
     retrying,
     unhandled_failures,
 )
+from flowctl.services.repairs.plans import plan
+from flowctl.services.repairs.retry_plans import RetryLetters
 from tests.simulation.laws import Violation
 from tests.simulation.records import dead_letters
 from tests.simulation.trial import Trial
+from tests.support.repairs import retry_letters
 
 _ANY = CallFilter(limit=1_000_000)
 
@@ -95,14 +98,14 @@ class Endings:
                 continue
             own = [call for call in retriable if call.id in {letter.id for letter in letters}]
             is_handled = bool(handled_failures.retry_warning(control, own))
-            if bool(handled_failures.letters_warning(control, queue)) != is_handled:
+            if bool(plan(control, RetryLetters(queue)).warning) != is_handled:
                 yield Violation("wrong warning for dead letters", queue)
-            counts = [sum(queues.retry(control, queue, [], limit=n).values()) for n in (1, 0)]
+            counts = [sum(retry_letters(control, queue, [], limit=n).values()) for n in (1, 0)]
             # A crash may have left two letters of one call, which may leave together.
             copies = Counter(letter.id for letter in letters)
             is_first_call = 1 <= counts[0] <= copies[letters[0].id]
             is_complete = is_first_call and len(copies) <= sum(counts) <= len(letters)
-            if not is_complete or cancelled_runs.describe_left_out(control, queue):
+            if not is_complete or plan(control, RetryLetters(queue)).skipped:
                 yield Violation("dead letters are not sent", f"{counts} of {len(letters)}")
             sent |= {letter.id for letter in letters}
         retrying.retry(control, [call for call in retriable if call.id not in sent])
@@ -139,7 +142,8 @@ def refused_letters(control: Control) -> Iterator[Violation]:
     """The dead letters of cancelled runs are not sent again."""
     for queue, letters in dead_letters(control).items():
         with suppress(Refused):
-            queues.retry(control.for_user("cli", "flowctl"), queue, [])
+            retry_letters(control.for_user("cli", "flowctl"), queue, [])
             yield Violation("dead letter of a cancelled run is sent", queue)
-        if not cancelled_runs.describe_left_out(control, queue).startswith(f"{len(letters)} dead"):
+        skipped = plan(control, RetryLetters(queue)).skipped
+        if {call.id for group in skipped for call in group.calls} != {one.id for one in letters}:
             yield Violation("dead letter of a cancelled run is not reported", queue)

@@ -14,7 +14,7 @@ from msgspec import Meta, Struct, structs
 from agentd.runtime.wire import APP_REQUEST
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import QueueName, SocketName, processor_of, queue_of
-from flowctl.model.calls.call_columns import call_of
+from flowctl.model.calls.call_columns import queued_call
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message, Outgoing
@@ -22,7 +22,6 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, keyed_call_id, new_id
 from flowctl.model.networks.name_history import NO_NAMES, SocketNames
 from flowctl.model.networks.naming import nearest
-from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.application_names import own_call_id, receiver_of
 from flowctl.portable.tasks.derived_ids import sent_id
 from flowctl.portable.tasks.durations import LONGEST_DELAY
@@ -103,15 +102,7 @@ def sent_calls(
             call_id = CallId(new_id())  # Celery runs a task as often as it is sent
 
         message = _message_of(send, call_id, parent, at)
-        record = call_of(
-            message,
-            network=network,
-            socket=socket,
-            status=CallStatus.QUEUED,
-            worker="",
-            agent="",
-            outputs=0,
-        )
+        record = queued_call(message, network, socket)
 
         outgoing = Outgoing(queue=queue, message=message, delay=send.delay)
         if send.restart_failed:

@@ -33,7 +33,6 @@ from flowctl.model.cluster.fleet import QueueWait
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import CallStatus
 from flowctl.portable.formats.references import full_size
-lazy from flowctl.model.calls import refused_sends
 
 log = logging.getLogger(__name__)
 
@@ -131,8 +130,6 @@ def unrun_commits(
 
 def _skipped(call: ActiveCall, at: datetime) -> Finished:
     if call.message.resends:
-        if call.message.resends == refused_sends.NO_KEY:
-            return reject(call.route, call.message, refused_sends.repeated_refusal(), at)
         return resend(call.route, call.message, at)
     if call.forwarded is None:
         return skip(call.route, call.message, at)

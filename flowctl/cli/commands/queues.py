@@ -31,11 +31,12 @@ from flowctl.output.presenters.queues import message_pages, read_messages
 from flowctl.output.render.basics.message_bodies import pretty
 from flowctl.output.render.networks.flow_tables import queues as queue_table
 from flowctl.services.control import Control
-from flowctl.services.queues.cancelled_runs import describe_left_out
+lazy from flowctl.cli.frame.repairs import with_progress
 lazy from flowctl.services.cluster import health
 lazy from flowctl.services.queues import queues
 lazy from flowctl.services.queues import trash as bins
-lazy from flowctl.services.repairs import handled_failures
+lazy from flowctl.services.repairs.plans import RepairPlan, plan
+lazy from flowctl.services.repairs.retry_plans import RetryLetters
 lazy from flowctl.services.waits import blocked_messages
 
 app = command_app(group=True)
@@ -189,26 +190,33 @@ def retry(
 ) -> None:
     """Move dead letters of a task back to their queues; usually, `flowctl errors retry` fits.
 
-    Those of cancelled calls and runs stay: use `flowctl replay` to run them again. Those of
-    replayed calls stay too, unless you name and confirm them. If an error plug has handled a
-    failure, the command warns, and asks on a terminal.
+    It skips the same calls as that command, such as those of cancelled runs. If an error plug has
+    handled a failure, the command warns, and asks on a terminal.
     """
     session = session_of(ctx)
     with session.control() as control:
         name = queues.find(control, queue, dead=True)
-        warning = handled_failures.letters_warning(control, name, ids or [], limit)
-        is_confirmed = session.confirm_despite(warning, "Retry the dead letters?", yes=yes)
-        moved = queues.retry(control, name, ids or [], limit=limit, is_confirmed=is_confirmed)
-        for home, count in moved.items():
+        planned = _plan_letters(session, control, RetryLetters(name, ids or [], limit))
+        is_confirmed = session.confirm_despite(planned.warning, "Retry the dead letters?", yes=yes)
+        repaired = with_progress(session, control, planned, is_confirmed=is_confirmed)
+
+        for home, count in repaired.queues.items():
             print_message(session.flags, f"{plural(count, 'message')} moved back to {home}")
-        count = sum(moved.values())
-        if not moved or session.flags.output not in (OutputFormat.TABLE, OutputFormat.WIDE):
-            _show_count(session, name, "sent back", count)
-        if (not limit or count < limit) and (
-            why := describe_left_out(control, name, ids=ids or [])
+        if not repaired.count or session.flags.output not in (
+            OutputFormat.TABLE,
+            OutputFormat.WIDE,
         ):
-            print_message(session.flags, why)
-        report_unserved(session, control, moved)
+            _show_count(session, name, "sent back", repaired.count)
+        report_unserved(session, control, repaired.queues)
+
+
+def _plan_letters(session: Session, control: Control, repair: RetryLetters) -> RepairPlan:
+    """Return an accepted plan, and report what it skips."""
+    planned = plan(control, repair)
+    planned.require_accepted()
+    for note in planned.notes:
+        print_message(session.flags, note)
+    return planned
 
 
 @app.command(name="move", epilog="flowctl queue move shop.unroutable price.total")
@@ -231,15 +239,14 @@ def move(
     with session.control() as control:
         origin = queues.find(control, source)
         goal = queues.find(control, target)
-        if is_dead(origin) and not is_dead(goal):
-            warning = handled_failures.letters_warning(control, origin, ids or [], limit)
-            session.confirm_despite(warning, "Move the dead letters?", yes=True)
-        count = queues.move(control, origin, goal, ids or [], limit=limit)
+        if RetryLetters.is_move(origin, goal):
+            planned = _plan_letters(session, control, RetryLetters(origin, ids or [], limit, goal))
+            session.confirm_despite(planned.warning, "Move the dead letters?", yes=True)
+            count = with_progress(session, control, planned).count
+        else:
+            count = queues.move(control, origin, goal, ids or [], limit=limit)
+
         _show_count(session, origin, "moved", count)
-        if (not limit or count < limit) and (
-            why := describe_left_out(control, origin, goal, ids or [])
-        ):
-            print_message(session.flags, why)
         if count and not is_dead(goal):
             report_unserved(session, control, [goal])
 

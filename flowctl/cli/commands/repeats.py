@@ -1,7 +1,7 @@
 """`errors` and `replay`: failed calls, and running calls again with the same or another input.
 
-`errors retry` repeats a failed call within its run, and `replay` repeats a call as a new run. A
-`Choice` selects failures; `failed_calls.unrecorded` adds the dead letters without a record.
+`errors retry` repeats a failed call within its run, and `replay` repeats a call as a new run. These
+commands only show and confirm the plans of `services/repairs/plans.py`.
 """
 
 import os
@@ -13,7 +13,6 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
-from flowctl.base.system.progress_lines import ProgressLines
 from flowctl.base.text.formatting import harmless, plural
 from flowctl.cli.commands.queues import report_unserved
 from flowctl.cli.frame.batch import collected, for_each
@@ -50,7 +49,6 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.messages import Payload
-from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.model.cuts import bounded
 from flowctl.output.presenters import empty_listing, kinds, wording
 from flowctl.output.presenters.selection import Selection
@@ -67,29 +65,25 @@ from flowctl.services.repairs.failed_calls import Choice
 from flowctl.services.repairs.repeating import Repeat
 from flowctl.services.values.edited_inputs import with_marks
 lazy from flowctl.base.text import texts
+lazy from flowctl.cli.frame.repairs import with_progress
 lazy from flowctl.output.render.calls.failures import explanation_text, explanations
 lazy from flowctl.output.render.calls.replay_plans import plan_document, plan_text
-lazy from flowctl.services.calls import calls, left_calls
+lazy from flowctl.services.calls import calls
 lazy from flowctl.services.local import reproductions
 lazy from flowctl.services.networks import sockets
 lazy from flowctl.services.repairs import (
     earlier_replays,
     failed_calls,
     failures,
-    handled_failures,
-    remedies,
-    removed_failures,
     repeating,
-    replay_plans,
-    replay_sending,
-    replays,
-    retry_checks,
-    retrying,
 )
+lazy from flowctl.services.repairs.giving_up import GiveUp
+lazy from flowctl.services.repairs.plans import Repair, RepairPlan, carry_out, plan
+lazy from flowctl.services.repairs.replaying import Replay, ReplayMatching
+lazy from flowctl.services.repairs.retry_plans import Retry
+lazy from flowctl.services.repairs.selections import Listed, is_named
+lazy from flowctl.services.repairs.selections import newest as newest_failures
 lazy from flowctl.services.runs import run_calls
-
-_MAX_SELECTED = 100_000
-"""The most failed calls that `retry` and `rm` select with filters."""
 
 app = command_app(cls=ListGroup)
 replay_app = command_app()
@@ -177,7 +171,7 @@ def ls(
         if matching := wording.row_filter(control, row_filter(session.flags)):
             table = search(pages, matching, limit)
         else:
-            newest = bounded(partial(_newest_failures, control, choice), limit)
+            newest = bounded(partial(newest_failures, control, choice), limit)
             table = bounded_table(newest, partial(_errors_table, control))
         if not table.rows:
             _refuse_unknown(control, choice)
@@ -187,12 +181,6 @@ def ls(
             _show_with_tracebacks(session, control, table)
         else:
             show_table(table, session.flags)
-
-
-def _newest_failures(control: Control, choice: Choice, count: int) -> list[Call]:
-    return failed_calls.failures(
-        control, replace(choice, filter=replace(choice.filter, limit=count))
-    )
 
 
 def _show_with_tracebacks(session: Session, control: Control, table: Table) -> None:
@@ -327,79 +315,48 @@ def retry(
     with session.control() as control:
         call_filter = call_filter_of(control, since, before, tag, ran_by)
         choice = _choice_by_ids_or_filters(names, every, processor, socket, type_, call_filter)
-        is_named = bool(names) and not of_runs
-        with _selected_failures(session, control, choice, of_runs=of_runs) as failed:
-            chosen = failed
-            if not is_named:
-                needs_input = input_ is None and not edit
-                chosen = _retriable(session, control, failed, needs_input=needs_input)
-            if edit and len(chosen) != 1:
-                raise InvalidInput(f"--edit needs exactly one call, got {len(chosen)}")
+        new_input = _given_input(input_, text=text, edit=edit)
+        with _selection(control, choice, of_runs=of_runs) as selection:
+            planned = _plan_failures(session, control, Retry(selection, new_input), choice)
+            if edit and len(planned.calls) != 1:
+                raise InvalidInput(f"--edit needs exactly one call, got {len(planned.calls)}")
 
-            warning = handled_failures.retry_warning(control, chosen)
-            question = f"Retry {plural(len(chosen), 'call')}?"
-            is_confirmed = session.confirm_despite(warning, question, yes=yes) and is_named
+            question = f"Retry {plural(len(planned.calls), 'call')}?"
+            is_confirmed = session.confirm_despite(planned.warning, question, yes=yes)
+            if edit:
+                call = planned.calls[0]
+                one = selection if is_named(selection) else Listed([call], choice.filter)
+                planned = plan(control, Retry(one, _edit_input(control, call)))
 
-            new_input = _new_input(control, chosen[0], edit, input_, text=text) if chosen else None
-            repeats = retrying.retry(
-                control, chosen, new_input, named=is_named, is_confirmed=is_confirmed
-            )
-            _show_repeats(session, control, repeats, "sent again")
+            repaired = with_progress(session, control, planned, is_confirmed=is_confirmed)
+            _show_repeats(session, control, repaired.repeats, "sent again")
 
 
-def _retriable(
-    session: Session, control: Control, failed: list[Call], *, needs_input: bool
-) -> list[Call]:
-    """Return the failures that can be retried, and report the others.
-
-    Raises:
-        Refused: there are failures, but none can be retried.
-    """
-    if not failed:
-        print_message(session.flags, "no matching failed calls")
-        return []
-    chosen, notes = retry_checks.retriable(control, failed, needs_input=needs_input)
-    if not chosen:
-        raise remedies.nothing_retried(control, failed, notes)
-    for note in notes:
-        print_message(session.flags, note)
-    return chosen
-
-
-def _recorded(session: Session, control: Control, choice: Choice) -> list[Call]:
-    """Return the recorded failures that one command changes."""
-    if choice.names:
-        return failed_calls.failures(control, choice)
-
-    chosen, cuts = bounded(partial(_newest_failures, control, choice), _MAX_SELECTED)
-    if not chosen:  # `ls` may list calls that need another command
-        left_calls.refuse(_newest_failures(control, replace(choice, with_left=True), 1))
-    if cuts:
-        note = f"only {cuts[0].part} failures are selected; repeat the command for the others"
-        print_message(session.flags, note)
-    return chosen
-
-
-def _failures(session: Session, control: Control, choice: Choice) -> list[Call]:
-    chosen = _recorded(session, control, choice) + failed_calls.unrecorded(control, choice)
-    if not chosen:
+def _plan_failures(
+    session: Session, control: Control, repair: Repair, choice: Choice
+) -> RepairPlan:
+    """Return an accepted plan, and report what it leaves out."""
+    planned = plan(control, repair)
+    planned.require_accepted()
+    if not planned.calls:
         _refuse_unknown(control, choice)
-    return chosen
+        print_message(session.flags, "no matching failed calls")
+    for note in planned.notes:
+        print_message(session.flags, note)
+    return planned
 
 
 @contextmanager
-def _selected_failures(
-    session: Session, control: Control, choice: Choice, *, of_runs: bool
-) -> Iterator[list[Call]]:
-    """Yield the selected failures, or those of the named runs; a run without any is an error."""
+def _selection(control: Control, choice: Choice, *, of_runs: bool) -> Iterator[Choice | Listed]:
+    """Yield a choice, or the failures of the runs that it names; a run without any is an error."""
     if not of_runs:
-        yield _failures(session, control, choice)
+        yield choice
         return
 
     if not choice.names:
         raise InvalidInput("--run needs IDs", remedy="flowctl ls runs --status failed")
     with collected(choice.names, partial(run_calls.failed, control)) as failed:
-        yield list({call.id: call for call in failed}.values())
+        yield Listed(list({call.id: call for call in failed}.values()), choice.filter)
 
 
 @app.command(name="rm", epilog="flowctl errors rm --before 7d")
@@ -424,19 +381,14 @@ def rm(
     with session.control() as control:
         call_filter = call_filter_of(control, since, before, tag, ran_by)
         choice = _choice_by_ids_or_filters(names, every, processor, socket, type_, call_filter)
-        chosen = _recorded(session, control, replace(choice, repeated=True))
-        chosen += failed_calls.unrecorded(control, choice)
-        if not chosen:
-            _refuse_unknown(control, choice)
-            print_message(session.flags, "no matching failed calls")
-            if is_for_programs(session.flags):
-                show_object("deleted", {"count": 0}, session.flags, ())
-            return
-        removed_failures.refuse_other_work(control, call_filter.tags, chosen)
-        question = f"Delete {plural(len(chosen), 'failed call')}?"
-        session.confirm(question, yes=yes or bool(names))
-        count = removed_failures.remove(control, chosen)
-        show_deleted(session.flags, "failed call", count)
+        planned = _plan_failures(session, control, GiveUp(choice), choice)
+        if planned.calls:
+            question = f"Delete {plural(len(planned.calls), 'failed call')}?"
+            session.confirm(question, yes=yes or bool(names))
+            count = with_progress(session, control, planned).count
+            show_deleted(session.flags, "failed call", count)
+        elif is_for_programs(session.flags):
+            show_object("deleted", {"count": 0}, session.flags, ())
 
 
 @replay_app.command(
@@ -484,17 +436,19 @@ def replay(
                 session, control, sockets.in_filter(control, call_filter), dry_run=dry_run, yes=yes
             )
             return
+
+        new_input = _given_input(input_, text=text, edit=edit)
         if dry_run:
-            _preview_named(session, control, _call_ids(names), input_, text=text)
+            _show_plan(session.flags, plan(control, Replay(_call_ids(names), new_input)))
             return
         repeats: list[Repeat] = []
 
         def replay_call(name: str) -> None:
-            old = calls.find(control, name)
-            warning = earlier_replays.replay_warning(control, [old])
-            session.confirm_despite(warning, "Replay it anyway?", yes=yes)
-            new_input = _new_input(control, old, edit, input_, text=text)
-            repeats.append(replays.replay(control, old.id, new_input))
+            edited = _edit_input(control, calls.find(control, name)) if edit else new_input
+            planned = plan(control, Replay([name], edited))
+            planned.require_accepted()
+            is_confirmed = session.confirm_despite(planned.warning, "Replay it anyway?", yes=yes)
+            repeats.extend(carry_out(control, planned, is_confirmed=is_confirmed).repeats)
 
         try:
             for_each(_call_ids(names), replay_call)
@@ -503,12 +457,12 @@ def replay(
                 _show_repeats(session, control, repeats, "replayed")
 
 
-def _check_replay(is_named: bool, *, is_selected: bool, is_narrowed: bool, has_input: bool) -> None:
-    if is_named == is_selected:
+def _check_replay(has_ids: bool, *, is_selected: bool, is_narrowed: bool, has_input: bool) -> None:
+    if has_ids == is_selected:
         raise InvalidInput("give either call IDs, or --ran-by or --tag", remedy="flowctl ls calls")
-    if is_named and is_narrowed:
+    if has_ids and is_narrowed:
         raise InvalidInput("--task, --since and --before need --ran-by or --tag")
-    if has_input and not is_named:
+    if has_input and not has_ids:
         raise InvalidInput("--input, --text and --edit need call IDs")
 
 
@@ -517,42 +471,29 @@ def _replay_selected(
 ) -> None:
     flags = session.flags
     if dry_run:
-        _show_plan(flags, replay_plans.plan(control, call_filter))
+        _show_plan(flags, plan(control, ReplayMatching(call_filter)))
         return
+
     control.refuse_readonly()
-    plan = replay_plans.plan(control, call_filter)
-    print_message(flags, plan_text(plan).rstrip())
-    if plan.calls:
-        session.confirm(f"Repeat {plural(len(plan.calls), 'call')}?", yes=yes)
-    lines = ProgressLines(partial(print_message, flags), control.clock.monotonic)
-    repeats = replay_sending.carry_out(control, plan, lines.show)
+    planned = plan(control, ReplayMatching(call_filter))
+    print_message(flags, plan_text(planned.replay_effects()).rstrip())
+    if planned.calls:
+        session.confirm(f"Repeat {plural(len(planned.calls), 'call')}?", yes=yes)
+
+    repeats = with_progress(session, control, planned).repeats
     if repeats or is_for_programs(flags):
         _show_repeats(session, control, repeats, "replayed")
 
 
-def _preview_named(
-    session: Session,
-    control: Control,
-    names: Sequence[str],
-    input_option: str | None,
-    *,
-    text: bool,
-) -> None:
-    named = [calls.find(control, name) for name in names]
-    edited = _new_input(control, named[0], False, input_option, text=text)
-    plan = replay_plans.plan_named(control, named, edited)
-    if warning := earlier_replays.replay_warning(control, named):
-        plan.warnings.append(warning)
-    _show_plan(session.flags, plan)
-
-
-def _show_plan(flags: Flags, plan: ReplayPlan) -> None:
+def _show_plan(flags: Flags, planned: RepairPlan) -> None:
+    effects = planned.replay_effects()
     if flags.output is OutputFormat.CSV:
-        show_rows(plan_document(plan)["calls"], flags)
+        show_rows(plan_document(effects)["calls"], flags)
     elif is_for_programs(flags):
-        show_object("replay plan", plan_document(plan), flags, [call.id for call in plan.calls])
+        ids = [call.id for call in planned.calls]
+        show_object("replay plan", plan_document(effects), flags, ids)
     else:
-        emit(plan_text(plan))
+        emit(plan_text(effects))
 
 
 def _call_ids(names: list[str]) -> tuple[str, ...]:
@@ -593,16 +534,15 @@ def _choice_by_ids_or_filters(
     )
 
 
-def _new_input(
-    control: Control, call: Call, edit: bool, input_option: str | None, *, text: bool
-) -> Payload | None:
-    """Return the new input of a call, or None to keep its input."""
-    if input_option is not None and edit:
+def _given_input(input_option: str | None, *, text: bool, edit: bool) -> Payload | None:
+    """Return the input that `--input` gives, or None without that option."""
+    if input_option is None:
+        return None
+    if edit:
         raise InvalidInput("give --input or --edit, not both")
-    if input_option is not None:
-        content = _input_text(input_option)
-        return calls.text_payload(content) if text else calls.json_payload(content)
-    return _edit_input(control, call) if edit else None
+
+    content = _input_text(input_option)
+    return calls.text_payload(content) if text else calls.json_payload(content)
 
 
 def _input_text(input_option: str) -> str:
@@ -630,7 +570,7 @@ def _edit_input(control: Control, call: Call) -> Payload:
     return calls.json_payload(with_marks(before.body, calls.json_payload(after).body))
 
 
-def _show_repeats(session: Session, control: Control, repeats: list[Repeat], verb: str) -> None:
+def _show_repeats(session: Session, control: Control, repeats: Sequence[Repeat], verb: str) -> None:
     items = [
         {"id": repeat.id, "run_id": repeat.run_id, "replays": repeat.old.id} for repeat in repeats
     ]

@@ -6,6 +6,7 @@ from typing import Annotated, Any, Concatenate, NamedTuple, get_args, get_origin
 
 from flowctl.model.calls.calls import Call, Trait
 from flowctl.model.calls.messages import Message
+from flowctl.model.states import CallStatus
 
 
 class CallColumn(NamedTuple):
@@ -51,3 +52,16 @@ call_of: Callable[Concatenate[Message, ...], Call] = _constructor()
 The keywords are the fields of `Call` that do not come from the message; optional ones default to
 None.
 """
+
+
+def queued_call(message: Message, network: str, socket: str) -> Call:
+    """Return the record of a call that a function has sent, and that no worker has received."""
+    return call_of(
+        message,
+        network=network,
+        socket=socket,
+        status=CallStatus.QUEUED,
+        worker="",
+        agent="",
+        outputs=0,
+    )

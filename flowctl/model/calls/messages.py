@@ -314,7 +314,7 @@ class Message(Value, frozen=True, kw_only=True):
     key_suffices: bool = False
     """The key alone identifies the work, like the ID of a webhook's delivery; inputs may differ."""
     resends: str = ""
-    """In the dead letter of a refused send: the ID of the first call of its key, or `NO_KEY`."""
+    """In the dead letter of a refused send: the ID of the first call of its key."""
     traceparent: str = ""
     """The trace that the run belongs to: the W3C header of this name."""
     sent_at: datetime | None = None

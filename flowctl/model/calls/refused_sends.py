@@ -2,8 +2,8 @@
 
 Such a send becomes a failed call with a separate ID, so the record of the key's call stays as it
 is. Its dead letter has the ID of the key in `resends`. A retry never runs the function: it sends
-the value with the key again, which may be refused again. The refused value of a list has `NO_KEY`
-there, and its retry always fails: only a whole list can show that the value is further work.
+the value with the key again, which may be refused again. So there is no retry without the letter.
+The refused value of a list has none either: only a whole list can show that it is further work.
 """
 
 from datetime import datetime
@@ -11,7 +11,7 @@ from datetime import datetime
 from msgspec import structs
 
 from flowctl.model.addresses import QueueName, dead_queue, split_queue
-from flowctl.model.calls.call_columns import call_of
+from flowctl.model.calls.call_columns import call_of, queued_call
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.messages import KEY_CONFLICT, Failure, Message, Outgoing
 from flowctl.model.ids import CallId, RunId, descendant_id
@@ -25,11 +25,12 @@ AFTER_REPLACEMENT = (
     "the earlier values were sent, and would run again in another spelling or with another key; "
     "if the new values are further work, send them together with the unchanged earlier ones"
 )
+_LACKS_VALUE = "the send lacks an earlier value of its key"
+"""Stored failures are recognised by this text."""
 REPLACES_VALUE = (
-    "the send lacks an earlier value of its key, and this new value may be the same work; "
+    f"{_LACKS_VALUE}, and this new value may be the same work; "
     f"{AFTER_REPLACEMENT}, and remove this failure"
 )
-NO_KEY = CallId("-")
 WITHOUT_RESULT = (
     "the key belongs to call {}, which has failed or was cancelled; "
     "retry or remove that call, and then retry this one"
@@ -102,23 +103,18 @@ def refused_send(
     return record, Outgoing(queue=dead_queue(sent.queue), message=letter), event
 
 
-def repeated_refusal() -> Failure:
-    """Return the failure of the retry of a letter with `NO_KEY`."""
-    return Failure(type=KEY_CONFLICT, message=f"nothing was run: {REPLACES_VALUE}")
+def is_refused(call: Call) -> bool:
+    """Return whether a failed call is a refused send."""
+    return call.failure is not None and call.failure.reason == KEY_CONFLICT
+
+
+def is_replacement(call: Call) -> bool:
+    """Return whether a failed call is the refused value of a list."""
+    return is_refused(call) and call.failure is not None and _LACKS_VALUE in call.failure.message
 
 
 def sent_again(letter: Message, queue: QueueName, at: datetime) -> tuple[Call, Outgoing]:
     """Return the record and the message of the send that the retry of a refused one makes."""
     message = letter.child(CallId(letter.resends), letter, argument=letter.argument, sent_at=at)
     message = structs.replace(message, keyed=True)
-    network, socket = split_queue(queue)
-    record = call_of(
-        message,
-        network=network,
-        socket=socket,
-        status=CallStatus.QUEUED,
-        worker="",
-        agent="",
-        outputs=0,
-    )
-    return record, Outgoing(queue=queue, message=message)
+    return queued_call(message, *split_queue(queue)), Outgoing(queue=queue, message=message)

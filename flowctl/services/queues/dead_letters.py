@@ -30,15 +30,19 @@ def return_queues(control: Control, dead: QueueName, letters: Iterable[Message])
         return origin if origin in present else socket_queue
 
     returning = [Outgoing(queue=target_of(letter), message=letter) for letter in letters]
-    if returning and socket_queue not in present:
+    refuse_removed(control, dead)
+    queues.ensure(control, {sent.queue for sent in returning})
+    return returning
+
+
+def refuse_removed(control: Control, dead: QueueName) -> None:
+    """Raise `Refused` if the socket of a queue of dead letters was removed."""
+    if live_queue(dead) not in queues.model_queue_names(control):
         noun = object_names.words(control, network_of(dead)).socket
         raise Refused(
             f"the {noun} of {dead} was removed",
             remedy=f"flowctl queue move {dead} QUEUE, or purge it",
         )
-
-    queues.ensure(control, {sent.queue for sent in returning})
-    return returning
 
 
 def origin_finder(control: Control, socket_queue: QueueName) -> Callable[[QueueName], QueueName]:

@@ -6,7 +6,6 @@ declared, for all interfaces, workers and the scheduler.
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from functools import partial
 from itertools import chain, islice
 
 from msgspec import structs
@@ -51,12 +50,10 @@ from flowctl.model.summaries import QueueRow
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
-from flowctl.services.queues.cancelled_runs import letters_to_send
 from flowctl.services.queues.left_queues import LEFT
 lazy from flowctl.services import change_log, task_lookup
 lazy from flowctl.services.queues import (
     backlog,
-    dead_letters,
     hidden_messages,
     left_queues,
     trash,
@@ -373,42 +370,13 @@ def _record_deletion(control: Control, number: int, count: int) -> int:
     return count
 
 
-def retry(
-    control: Control,
-    queue: QueueName,
-    ids: Sequence[str],
-    *,
-    limit: int = 0,
-    is_confirmed: bool = False,
-) -> dict[QueueName, int]:
-    """Send dead letters back to the queues they came from; return how many went to each.
-
-    All go, or the first `limit`, or those with these ids, except cancelled and replayed ones
-    (`cancelled_runs.describe_left_out`). Named ones that were replayed go if that `is_confirmed`.
-    """
-    control.may_write(Right.SEND, network_of(queue))
-    change_log.check_locks(control, [f"queue/{queue}"])
-    named = full_ids(control, queue, ids)
-    read = partial(all_messages, control, queue)
-    letters = letters_to_send(
-        control, network_of(queue), read, named, limit, repeats_replays=is_confirmed and bool(ids)
-    )
-    sent = return_letters(control, queue, letters)
-    if not sent:
-        return {}
-    summary = f"{plural(sum(sent.values()), 'message')} back to {', '.join(sent)}"
-    command = " ".join(["flowctl queue retry", queue, *ids])
-    _note(control, "retry", command, [queue], summary)
-    return sent
-
-
 def move(
     control: Control, source: QueueName, target: QueueName, ids: Sequence[str], *, limit: int = 0
 ) -> int:
     """Move messages from one queue to another and return how many.
 
     A move of at most `MOST_UNDOABLE` messages can be undone while they are in the target queue.
-    Cancelled and replayed dead letters stay.
+    Users move dead letters back to a task with `repairs.retry_plans.RetryLetters`.
 
     Raises:
         Refused: the target has no consumer.
@@ -418,11 +386,7 @@ def move(
 
     if source == target:
         raise InvalidInput("source and target are the same queue")
-    if target not in model_queue_names(control):
-        raise Refused(
-            f"{target} has no consumer: its task or connection was removed",
-            remedy="flowctl ls queues",
-        )
+    require_consumer(control, target)
 
     named = full_ids(control, source, ids) or None
     ensure(control, [source, target])
@@ -442,6 +406,15 @@ def move(
     return count
 
 
+def require_consumer(control: Control, target: QueueName) -> None:
+    """Raise `Refused` if a queue belongs to no task or connection."""
+    if target not in model_queue_names(control):
+        raise Refused(
+            f"{target} has no consumer: its task or connection was removed",
+            remedy="flowctl ls queues",
+        )
+
+
 def _undoable_ids(control: Control, queue: QueueName, limit: int) -> list[str]:
     """Return the IDs of the messages to move; none if the move cannot be undone."""
     depth = backlog.depths(control, [queue]).get(queue, Depth())
@@ -454,28 +427,9 @@ def _undoable_ids(control: Control, queue: QueueName, limit: int) -> list[str]:
 def _move(
     control: Control, source: QueueName, target: QueueName, named: list[str] | None, limit: int
 ) -> int:
-    if is_dead(source):
-        read = partial(all_messages, control, source)
-        letters = letters_to_send(
-            control, network_of(target), read, named or (), limit, repeats_replays=is_dead(target)
-        )
-        return backlog.move(control, source, target, ids=[letter.id for letter in letters])
     if named is None and not limit:
         return move_all(control, source, target)
     return backlog.move(control, source, target, ids=named, limit=limit)
-
-
-def return_letters(
-    control: Control, dead: QueueName, letters: Iterable[Message]
-) -> dict[QueueName, int]:
-    """Send dead letters back to where they came from and return how many went to each queue."""
-    ids_by_target: dict[QueueName, list[str]] = {}
-    for sent in dead_letters.return_queues(control, dead, letters):
-        ids_by_target.setdefault(sent.queue, []).append(sent.message.id)
-    return {
-        target: backlog.move(control, dead, target, ids=ids)
-        for target, ids in ids_by_target.items()
-    }
 
 
 def count_received(control: Control, queue: QueueName) -> int:

@@ -114,8 +114,9 @@ def other_tags(control: Control, selector: Selector, selected: Sequence[Call]) -
         by_run[call.run_id].add(call.id)
 
     others: set[str] = set()
+    receivers_by_run = control.store.tags.receivers_in(by_run)
     for run_id, ids in by_run.items():
-        receivers = control.store.tags.receivers(run_id)
+        receivers = receivers_by_run[run_id]
         if not tagged_calls.other_tags({tag for tag, _ in receivers}, selector):
             continue
 

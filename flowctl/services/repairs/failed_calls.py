@@ -8,12 +8,14 @@ from msgspec import Struct, structs
 
 from flowctl.errors import (
     Denied,
-    NotFound,
     Refused,
     Unavailable,
 )
 from flowctl.model.addresses import (
+    QueueName,
     dead_queue,
+    live_queue,
+    split_queue,
 )
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
@@ -23,15 +25,13 @@ from flowctl.model.calls.messages import (
     Message,
 )
 from flowctl.model.calls.runs import RunState, RunStatus
-from flowctl.model.networks.flow import Socket
+from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 lazy from flowctl.services.calls import left_calls
 lazy from flowctl.services.networks import sockets
-lazy from flowctl.services.queues import backlog, queues
 lazy from flowctl.services.records import call_pages, tags
-lazy from flowctl.services.repairs import repeating
 
 
 class Choice(Struct, frozen=True, kw_only=True):
@@ -131,28 +131,20 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
 
     which = _with_full_name(control, which)
     network = scope(control, which.filter.network)
-    by_queue = {
-        dead_queue(socket.queue): socket
-        for socket in control.store.flows.sockets(network, which.processor)
-        if which.socket in ("", socket.name)
-    }
+    sockets_chosen = control.store.flows.sockets(network, which.processor)
+    dead = [dead_queue(one.queue) for one in sockets_chosen if which.socket in ("", one.name)]
     since = which.filter.since
     until = which.filter.until
 
-    failed = []
-    for dead, depth in backlog.due_depths(control, by_queue).items():
-        letters = queues.all_messages(control, dead) if depth.ready else []
-        ended = control.store.traffic.calls.ended_calls([letter.id for letter in letters])
-        recorded = {call.id for call in ended}
-        failed += [
-            _call_of_letter(by_queue[dead], letter)
-            for letter in letters
-            if letter.id not in recorded
-        ]
+    parked = control.store.traffic.parked
+    if which.filter.tags:
+        runs = [match.run_id for match in tags.all_matches(control, which.filter.tags)]
+        letters = parked.letters_of_runs(runs)
+        ids = [id_ for id_, queue in letters.items() if queue in dead]
+    else:
+        ids = [id_ for queue in parked.counts(dead) for id_ in parked.ids(queue)]
 
-    if which.filter.tags and failed:
-        runs = set(tags.runs(control, which.filter.tags, tags.ALL))
-        failed = [call for call in failed if call.run_id in runs]
+    failed = _without_outcome(control, ids)
     return [
         call
         for call in failed
@@ -162,13 +154,32 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
     ]
 
 
-def _call_of_letter(socket: Socket, letter: Message) -> Call:
+def of_letters(control: Control, dead: QueueName, ids: Sequence[str]) -> list[Call]:
+    """Return the failed calls of dead letters, in the order of these IDs."""
+    recorded = control.store.traffic.calls.find(ids)
+    by_id: dict[str, Call] = {c.id: c for c in recorded if c.status is CallStatus.FAILED}
+    others = control.store.traffic.parked.letters(id_ for id_ in ids if id_ not in by_id)
+    by_id |= {id_: _call_of_letter(dead, sent.message) for id_, sent in others.items()}
+    return [by_id[id_] for id_ in dict.fromkeys(ids) if id_ in by_id]
+
+
+def _without_outcome(control: Control, ids: Sequence[CallId]) -> list[Call]:
+    """Return failed calls for the dead letters whose calls are not recorded, or queued."""
+    traffic = control.store.traffic
+    if not (unknown := set(ids) - traffic.calls.dequeued_ids(ids)):
+        return []
+    letters = traffic.parked.letters(unknown).values()
+    return [_call_of_letter(sent.queue, sent.message) for sent in letters]
+
+
+def _call_of_letter(dead: QueueName, letter: Message) -> Call:
     """Return the failed call that a dead letter without a record stands for."""
     kind, _, text = letter.reason.partition(": ")
+    network, socket = split_queue(live_queue(dead))
     return call_of(
         letter,
-        network=socket.network,
-        socket=socket.name,
+        network=network,
+        socket=socket,
         status=CallStatus.FAILED,
         worker="",
         agent="",
@@ -204,23 +215,18 @@ def _require_failed(control: Control, name: str, *, with_left: bool) -> Call:
 
 
 def interrupted_retries(control: Control, state: RunState) -> list[Call]:
-    """Return the calls of a run that a retry has reopened, but whose dead letters it has not sent.
+    """Return the calls of a run that are recorded as queued, and still have dead letters.
 
-    An outage of the broker or the end of the command can separate these two steps.
+    A retry by 0.9.0 took two steps, and its end or an outage could separate them.
     """
     traffic = control.store.traffic
-    queued = [calls.call for calls in state.waits if calls.status is RunStatus.QUEUED]
-    interrupted: list[Call] = []
-    for network, name in repeating.by_socket(control, traffic.calls.find(queued)):
-        with suppress(NotFound, Denied):  # the socket was removed, or its payloads are hidden
-            socket = control.store.flows.socket(name, network)
-            letters = queues.all_messages(control, dead_queue(socket.queue))
-            of_run = {letter.id: letter for letter in letters if letter.run_id == state.id}
-            reopened = traffic.retries.find_requeued(list(of_run))
-            interrupted += [
-                _call_of_letter(socket, of_run[id_]) for id_ in of_run if id_ in reopened
-            ]
-    return interrupted
+    if state.count(RunStatus.QUEUED):
+        with suppress(Denied):  # the payloads are hidden
+            reopened = traffic.retries.find_requeued(
+                list(traffic.parked.letters_of_runs([state.id]))
+            )
+            return _without_outcome(control, sorted(map(CallId, reopened)))
+    return []
 
 
 def interrupted_retry_advice(control: Control, state: RunState) -> str:

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from flowctl.errors import BrokerUnavailable, NotFound, StateDenied
+from flowctl.errors import NotFound, StateDenied
 from flowctl.model.addresses import QueueName, SocketName, dead_queue, has_socket, processor_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
@@ -18,9 +18,8 @@ from flowctl.planning.causes.explaining import compare
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.repairs.failed_calls import ErrorCount
-lazy from flowctl.services.queues import backlog
 lazy from flowctl.services.records import call_pages
-lazy from flowctl.services.repairs import failed_calls
+lazy from flowctl.services.repairs import failed_calls, handled_failures
 
 ALL = 100_000
 """The limit where all failures of a group are requested."""
@@ -40,7 +39,7 @@ ErrorKind = tuple[str, SocketName, str]
 
 
 def groups(control: Control, network: str = "", within: CallFilter = _ANY) -> list[FailureGroup]:
-    """Return the failures of a network, or of all, the newest first; `letters` None is unknown."""
+    """Return the failures of a network, or of all, the newest first."""
     chosen = scope(control, network)
     which = failed_calls.Choice(filter=replace(within, network=chosen), with_left=True)
     summed = _by_kind(control, which)
@@ -49,7 +48,7 @@ def groups(control: Control, network: str = "", within: CallFilter = _ANY) -> li
     shown_sockets = {(group.network, group.socket) for group in shown}
     return shown + [
         FailureGroup(name, socket, "", 0, count, None, "calls no longer on record")
-        for (name, socket), count in (letters or {}).items()
+        for (name, socket), count in letters.items()
         if count and (name, socket) not in shown_sockets and within == _ANY
     ]
 
@@ -104,16 +103,18 @@ def _group(count: ErrorCount, letters: Mapping[tuple[str, SocketName], int] | No
     )
 
 
-def _letters(control: Control, network: str) -> dict[tuple[str, SocketName], int] | None:
-    """Return the number of dead letters by network and socket; None without the broker."""
+def _letters(control: Control, network: str) -> dict[tuple[str, SocketName], int]:
+    """Return the number of dead letters by network and socket."""
     sockets: dict[QueueName, Socket] = {
         dead_queue(socket.queue): socket for socket in control.store.flows.sockets(network)
     }
-    try:
-        depths = backlog.due_depths(control, list(sockets))
-    except BrokerUnavailable:
-        return None
-    return {(sockets[n].network, sockets[n].name): depth.ready for n, depth in depths.items()}
+    counts = control.store.traffic.parked.counts(sockets)
+    return {(sockets[name].network, sockets[name].name): count for name, count in counts.items()}
+
+
+def is_passed_on(control: Control, call: Call) -> bool:
+    """Return whether an error plug has received a failure, or that of a composition around it."""
+    return bool(handled_failures.handlers(control, [call]))
 
 
 def of_group(

@@ -10,13 +10,11 @@ from contextlib import suppress
 
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Denied
-from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.flow import Plug, PlugKind
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 lazy from flowctl.services.networks import renamed_queues
-lazy from flowctl.services.queues import queues
 lazy from flowctl.services.repairs import earlier_replays, overlapping_retries
 
 
@@ -84,14 +82,3 @@ def _plug_warning(control: Control, calls: Sequence[Call]) -> str:
         "a retry does not repeat the earlier steps, even if that has undone them; "
         f"to start from the beginning: flowctl replay {runs[0] if len(runs) == 1 else 'RUN'}"
     )
-
-
-def letters_warning(
-    control: Control, dead: QueueName, ids: Sequence[str] = (), limit: int = 0
-) -> str:
-    """Return the same for dead letters: those whose IDs begin so, the first `limit`, or all."""
-    letters = queues.all_messages(control, dead, 0 if ids else limit)
-    chosen = [letter.id for letter in letters if not ids or letter.id.startswith(tuple(ids))]
-    calls = control.store.traffic.calls.ended_calls(chosen)
-    left_out = {} if ids else earlier_replays.of_calls(control, calls)
-    return retry_warning(control, [call for call in calls if call.id not in left_out])

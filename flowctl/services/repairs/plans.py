@@ -59,6 +59,12 @@ class RepairPlan:
         """What the repair leaves out."""
         return [*filter(None, [self.limit_note]), *(skipped.note for skipped in self.skipped)]
 
+    def replay_effects(self) -> ReplayPlan:
+        """Return the `effects` of a replay, or raise its refusal."""
+        self.require_accepted()
+        assert self.effects is not None, "only the plan of a replay has effects"
+        return self.effects
+
     def require_accepted(self) -> None:
         """Raise the first refusal, if there is one."""
         for refusal in self.refusals:
@@ -73,6 +79,11 @@ class Repaired:
     repeats: Sequence[Repeat] = ()
     queues: Counter[QueueName] = field(default_factory=Counter)
     """For a retry, the number of calls that each queue receives."""
+
+    @property
+    def notes(self) -> list[str]:
+        """What the user may not expect."""
+        return list(dict.fromkeys(note for repeat in self.repeats for note in repeat.notes))
 
 
 class Repair(Protocol):

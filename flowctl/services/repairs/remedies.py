@@ -1,13 +1,13 @@
 """What a user can do about a failed call, or about a run that no longer moves.
 
-Each remedy comes from the checks of the command that it names. These may read dead letters, so do
+Each remedy comes from the checks of the command that it names. These take many queries, so do
 not call them in each round of a wait.
 """
 
 from collections.abc import Sequence
 from contextlib import suppress
 
-from flowctl.errors import BrokerUnavailable, Denied, NotFound, Refused
+from flowctl.errors import Denied, NotFound, Refused
 from flowctl.model.addresses import QueueName, processor_of, queue_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldQuery
@@ -32,7 +32,7 @@ _RESTORE = "restore the removed task, or the message if `flowctl queue trash` li
 def of_failure(control: Control, call: Call, *, has_no_letter: bool = False) -> str:
     """Return how to continue, repeat or give up a call that has failed, or was lost unrun.
 
-    With `has_no_letter`, no queue is read.
+    With `has_no_letter`, no dead letter is looked for.
     """
     if call.status is not CallStatus.FAILED:
         return f"{_RESTORE}; or end the run: flowctl cancel --run {call.run_id}"
@@ -45,20 +45,18 @@ def of_failure(control: Control, call: Call, *, has_no_letter: bool = False) -> 
         must_end_run = ends_run and reported_failures.is_awaited(control, call)
         if must_end_run or refusal.remedy_gives_up == "call":
             return remedy
-    except Denied, BrokerUnavailable:
+    except Denied:
         pass  # the dead letters cannot be read; usually the call has one
     return f"{remedy}; flowctl errors rm {call.id[:12]} gives it up"
 
 
-def nothing_retried(
-    control: Control, failed: Sequence[Call], notes: Sequence[str], subject: str = ""
-) -> Refused:
-    """Return the error for a retry of which `retry_checks.retriable` has skipped all calls."""
-    outcome = f"{subject} was not retried" if subject else "nothing was retried"
+def nothing_retried(control: Control, failed: Sequence[Call], notes: Sequence[str]) -> Refused:
+    """Return the error for a retry of which `retry_checks.split` has skipped all calls."""
     replayed = earlier_replays.of_calls(control, failed)
     first = min(failed, key=lambda call: (call.is_caught, call.id in replayed), default=None)
     remedy = of_failure(control, first) if first else ""
-    return Refused(f"{outcome}: {'; '.join(notes) or 'no failed call is left'}", remedy=remedy)
+    reasons = "; ".join(notes) or "no failed call is left"
+    return Refused(f"nothing was retried: {reasons}", remedy=remedy)
 
 
 def of_wait(control: Control, name: str) -> str:

@@ -1,32 +1,30 @@
 """Gives up failed calls: deletes their dead letters, and notifies waiting gathers and joins.
 
-`remove` serves `flowctl errors rm`, and frees the keys of the calls, so that they can be sent
+`remove` serves `giving_up.py`, and frees the keys of the calls, so that they can be sent
 again. `cancel` serves cancellations, and keeps the records.
 """
 
-import shlex
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from itertools import batched
 
-from flowctl.base.text.formatting import first_of, plural
-from flowctl.errors import BrokerUnavailable, Denied, Refused, TimedOut
-from flowctl.model.addresses import QueueName, dead_queue, queue_of
-from flowctl.model.calls.call_queries import CallFilter
+from flowctl.base.text.formatting import plural
+from flowctl.errors import Denied
+from flowctl.model.addresses import dead_queue, queue_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import INCOMPLETE, Message
 from flowctl.model.calls.runs import RunState
-from flowctl.model.calls.tags import Selector
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.waits import JoinMode
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import letter_lookup
+from flowctl.services.repairs.plans import Progress, ignore_progress
+lazy from flowctl.planning import tagged_calls
 lazy from flowctl.services.networks import renamed_queues
 lazy from flowctl.services.queues import unrun_calls
-lazy from flowctl.services.records import call_changes, call_descent
+lazy from flowctl.services.records import call_changes, call_pages
 lazy from flowctl.services.repairs import (
     earlier_replays,
     failed_calls,
@@ -35,19 +33,11 @@ lazy from flowctl.services.repairs import (
     retry_checks,
 )
 
-
-class _SocketLetters(NamedTuple):
-    """Failed calls of one socket, with their dead letters."""
-
-    pairs: list[tuple[Call, Message]]
-    copies: Counter[str]
+_PORTION = 500
+"""Failures that are given up together; those of one run are never divided."""
 
 
-_Letters = dict[QueueName, _SocketLetters]
-"""By the queue of the socket."""
-
-
-def remove(control: Control, calls: Sequence[Call]) -> int:
+def remove(control: Control, calls: Sequence[Call], progress: Progress = ignore_progress) -> int:
     """Give up failed calls, and delete their dead letters; return their number.
 
     The only call of a run is deleted, unless it is a replay. Others are recorded as cancelled,
@@ -56,54 +46,77 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
 
     Raises:
         Refused: a gather or join waits for one whose dead letter is gone; the others are deleted.
-        TimedOut: the dead letter of one has not reached its queue.
     """
     calls = reported_failures.with_steps(control, calls)
     control.may_write(Right.OPERATE, *{call.network for call in calls})
     call_changes.check_locks(control, calls)
 
-    letters = _letters_by_queue(control, calls)
-    gone = Counter({call.id: 1 for pairs, _ in letters.values() for call, _ in pairs})
-    reports = reported_failures.awaited_reports(control, calls)
-    with_tickets = {*gone, *(report.id for report, _ in reports)}
-    others = [call for call in calls if call.id not in with_tickets]
-
-    present, _ = retry_checks.by_removed_socket(control, others)
-    awaited = {call.id: call for call in control.store.traffic.retries.find_awaited(present)}
-    calls = [call for call in calls if call.id not in awaited]
-    if not calls:
-        retry_checks.refuse_awaited_without_letter([*awaited.values()])
-
-    dead = [dead_queue(queue) for queue in letters]
-    numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
-
-    kept = _give_up(control, calls, letters, reports)
-    gone |= Counter(kept)
-    for call in (call for call in calls if call.id not in kept):
-        call_filter = CallFilter(call_id=call.id)
-        gone[call.id] = max(gone[call.id], control.store.traffic.calls.delete(call_filter))
-
-    for number, group in numbers.items():
-        count = sum(gone[call.id] for call in group)
-        control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")
+    calls, awaited = by_lost_tickets(control, calls)
+    gone = _remove(control, calls, progress) if calls else set()
 
     # Last, so that the refusal of some calls does not keep the others.
-    retry_checks.refuse_awaited_without_letter([*awaited.values()])
-    return gone.total()
+    retry_checks.refuse_awaited_without_letter(awaited)
+    return len(gone)
 
 
-def _give_up(
-    control: Control,
-    calls: Sequence[Call],
-    letters: _Letters,
-    reports: Sequence[tuple[Call, Message]],
-) -> set[CallId]:
+def by_lost_tickets(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
+    """Split off the failures for which a gather or join waits, and whose dead letters are gone."""
+    traffic = control.store.traffic
+    if not (awaited := traffic.retries.find_awaited(calls)):
+        return list(calls), []
+
+    with_tickets = {report.id for report, _ in reported_failures.awaited_reports(control, calls)}
+    with_tickets.update(traffic.parked.letter_queues(call.id for call in awaited))
+    others = [call for call in awaited if call.id not in with_tickets]
+
+    lost, _ = retry_checks.by_removed_socket(control, others)
+    lost_ids = {call.id for call in lost}
+    return [call for call in calls if call.id not in lost_ids], lost
+
+
+def _remove(control: Control, calls: Sequence[Call], progress: Progress) -> set[str]:
+    """Return the calls that were deleted or recorded as cancelled."""
+    dead = [dead_queue(queue_of(*socket)) for socket in repeating.by_socket(control, calls)]
+    numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
+
+    gone: set[str] = set()
+    done = 0
+    try:
+        for portion in _portions(calls):
+            kept = _give_up(control, portion)
+            gone |= kept
+            others = [call.id for call in portion if call.id not in kept]
+            for ids in batched(others, _PORTION, strict=False):
+                gone |= control.store.traffic.retries.forget(ids)
+
+            done += len(portion)
+            progress(done, len(calls))
+    finally:
+        for number, group in numbers.items():
+            count = sum(call.id in gone for call in group)
+            control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")
+    return gone
+
+
+def _portions(calls: Sequence[Call]) -> Iterator[list[Call]]:
+    portion: list[Call] = []
+    for run_calls in tagged_calls.by_run(calls).values():
+        portion += run_calls
+        if len(portion) >= _PORTION:
+            yield portion
+            portion = []
+    if portion:
+        yield portion
+
+
+def _give_up(control: Control, calls: Sequence[Call]) -> set[CallId]:
     """End what waits for failed calls, and free their keys; return those that stay on record."""
     replayed = earlier_replays.of_calls(control, calls)
     composing = reported_failures.composing_calls(control, calls)
+    reports = reported_failures.awaited_reports(control, calls)
 
     _cancel_left_steps(control, calls)
-    _end_letters(control, letters)
+    _return_tickets(control, calls)
     kept = _end_reports(control, reports) & {call.id for call in calls}
     kept |= _cancel_connected(control, calls)
 
@@ -116,29 +129,10 @@ def _give_up(
     return kept
 
 
-def refuse_other_work(control: Control, selector: Selector, calls: Sequence[Call]) -> None:
-    """Refuse to delete failures that belong to other values of the tags in a selector.
-
-    The tags have selected these failures together with their runs.
-
-    Raises:
-        Refused: they do.
-    """
-    if others := call_descent.other_tags(control, selector, calls):
-        tags = " ".join(f"--tag {shlex.quote(term)}" for term in selector)
-        raise Refused(
-            f"nothing was deleted: that would also end the failures of {first_of(others)}",
-            remedy=f"name the calls by their IDs, which `flowctl errors ls {tags}` lists",
-        )
-
-
 def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
     """Record the failed calls that were not retried as cancelled, and return their IDs.
 
     Their dead letters are deleted.
-
-    Raises:
-        TimedOut: the dead letter of one has not reached its queue.
     """
     if not (chosen := failed_calls.not_retried(control, calls)):
         return []
@@ -147,7 +141,7 @@ def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
     call_changes.record(control, "cancel", "flowctl cancel", chosen, "", "cancelled")
     _cancel_left_steps(control, chosen)
     _end_reports(control, reported_failures.awaited_reports(control, chosen))
-    _end_letters(control, _letters_by_queue(control, chosen))
+    _return_tickets(control, chosen)
     ids = sorted(call.id for call in chosen)
     control.store.traffic.retries.give_up(ids)
     return ids
@@ -167,7 +161,7 @@ def cancel_in_runs(
         return before, states
 
     # The cancellation holds even so; its report names what stays.
-    with suppress(Denied, BrokerUnavailable, TimedOut):
+    with suppress(Denied):
         uncaught = [call for call in traffic.calls.failed_in(list(before)) if not call.is_caught]
         _, dropped = retry_checks.by_dropped_retry(control, uncaught)
         compositions = [call.id for call in dropped if call.fails_with_step]
@@ -187,20 +181,21 @@ def _cancel_left_steps(control: Control, calls: Sequence[Call]) -> None:
         control.store.traffic.cancels.cancel(step.id)
 
 
-def _letters_by_queue(control: Control, calls: Sequence[Call]) -> _Letters:
-    letters: _Letters = {}
-    for (network, name), group in repeating.by_socket(control, calls).items():
-        queue = queue_of(network, name)
-        queued = letter_lookup.read(control, dead_queue(queue), {call.id for call in group})
-        letters[queue] = _SocketLetters(queued.paired_with(group), queued.copies)
-    return letters
+def _return_tickets(control: Control, calls: Sequence[Call]) -> None:
+    """Let gathers and joins no longer wait for failures; their dead letters have the tickets."""
+    traffic = control.store.traffic
+    by_socket = repeating.by_socket(control, calls)
+    networks = {network for network, _ in by_socket}
+    collecting = {name for name in networks if traffic.unrun_calls.collectors(name).by_name}
 
-
-def _end_letters(control: Control, letters: _Letters) -> None:
-    for queue, (pairs, _) in letters.items():
-        # First, because only the letters have the tickets.
-        unrun_calls.give_up(control, queue, pairs)
-        control.store.traffic.parked.delete_letters([call.id for call, _ in pairs])
+    for (network, name), group in by_socket.items():
+        if network not in collecting:
+            continue
+        for batch in call_pages.by_input_size(control, group, _PORTION):
+            by_id = {call.id: call for call in batch}
+            letters = traffic.parked.letters(by_id)
+            pairs = [(by_id[id_], sent.message) for id_, sent in letters.items()]
+            unrun_calls.give_up(control, queue_of(network, name), pairs)
 
 
 def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> set[CallId]:

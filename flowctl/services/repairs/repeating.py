@@ -6,8 +6,6 @@ from msgspec import Struct, structs
 
 from flowctl.base.text.approval_links import has_hidden_link
 from flowctl.errors import (
-    FlowError,
-    PublishFailed,
     Refused,
 )
 from flowctl.model.addresses import (
@@ -36,7 +34,7 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.control import Control
 lazy from flowctl.services.calls import publishing
 lazy from flowctl.services.networks import renamed_queues
-lazy from flowctl.services.queues import backlog, queues
+lazy from flowctl.services.queues import queues
 lazy from flowctl.services.repairs import replaced_inputs
 
 _GIVE_INPUT = "give it with --input"
@@ -53,6 +51,8 @@ class Repeat(Struct, frozen=True, kw_only=True):
     id: CallId
     """The new call; the old one itself if its dead letter was sent back."""
     run_id: RunId
+    queue: QueueName = NO_QUEUE
+    """For a retry, the queue that receives the call."""
     ends_before: tuple[str, ...] = ()
     """For a replay, the sockets of the gathers and joins around the call; they do not run again."""
     is_step: bool = False
@@ -186,17 +186,3 @@ def send_replays(control: Control, socket: Socket, messages: Sequence[Message]) 
     """Settle calls with the new runs that replay them, and send these."""
     outgoing = control.store.traffic.successors.send_replays(checked(control, socket, messages))
     publishing.publish_stored(control, outgoing, [socket])
-
-
-def send(control: Control, socket: Socket, message: Message, queue: QueueName = NO_QUEUE) -> None:
-    """Publish a message, by default to the queue of its socket; a full queue takes it later."""
-    queues.declare(control, queues.socket_specs(socket))
-    outgoing = [Outgoing(queue=queue or socket.queue, message=message)]
-    control.store.traffic.runs.expect(outgoing)
-    try:
-        control.broker.publish(outgoing)
-    except FlowError as error:
-        if not (isinstance(error, PublishFailed) and error.is_full):
-            control.store.traffic.runs.withdraw(outgoing)
-            raise
-        backlog.wait_for_room(control, outgoing)

@@ -6,14 +6,13 @@ Planning only reads; `replay_sending.py` carries a plan out. A selected call is 
 """
 
 from collections.abc import Iterable, Iterator, Sequence, Set
-from contextlib import suppress
 from itertools import chain, islice
 
 from msgspec.structs import replace
 
 from flowctl.base.text.formatting import first_of, plural
-from flowctl.errors import Denied, InvalidInput, Refused
-from flowctl.model.addresses import dead_queue, has_socket, queue_of
+from flowctl.errors import InvalidInput, Refused
+from flowctl.model.addresses import has_socket
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Payload
@@ -25,13 +24,11 @@ from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.repairs.replay_effects import Followers, JoinEffects, RunBatch, read_runs
 from flowctl.state.calls.settlements import Repair, Settlement
-lazy from flowctl.services.calls import letter_lookup
 lazy from flowctl.services.records import call_descent, call_pages, call_selectors
 lazy from flowctl.services.repairs import (
     earlier_replays,
     handled_failures,
     repeat_events,
-    repeating,
     replays,
     reported_failures,
     retry_checks,
@@ -243,11 +240,7 @@ def _without_input(control: Control, calls: Sequence[Call]) -> list[Call]:
     """Return the calls whose input is neither recorded nor in a dead letter."""
     missing_ids = control.store.traffic.calls.without_input([call.id for call in calls])
     failed = [call for call in calls if call.id in missing_ids and call.status is CallStatus.FAILED]
-    for (network, socket), group in repeating.by_socket(control, failed).items():
-        with suppress(Denied):
-            ids = {call.id for call in group}
-            letters = letter_lookup.read(control, dead_queue(queue_of(network, socket)), ids)
-            missing_ids -= ids & letters.by_id.keys()
+    missing_ids -= control.store.traffic.parked.letter_queues(call.id for call in failed).keys()
     return [call for call in calls if call.id in missing_ids]
 
 

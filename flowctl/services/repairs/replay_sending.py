@@ -4,7 +4,7 @@ Failed calls are retried within their runs, and the other calls are sent as new 
 new call is derived from the old ID, so a call that is sent twice runs once.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec import Raw
 from msgspec.structs import replace
@@ -22,6 +22,7 @@ from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
+from flowctl.services.repairs.plans import Progress, ignore_progress
 from flowctl.services.repairs.repeating import Repeat
 lazy from flowctl.services.calls import schedules
 lazy from flowctl.services.queues import queues
@@ -30,11 +31,10 @@ lazy from flowctl.services.repairs import repeat_events, repeating, reported_fai
 
 _MESSAGES_PER_BATCH = 200
 """Fewer are sent at once if they are large."""
-_CALLS_PER_REPORT = 5000
 
 
 def carry_out(
-    control: Control, planned: ReplayPlan, on_progress: Callable[[str], None] = lambda _text: None
+    control: Control, planned: ReplayPlan, progress: Progress = ignore_progress
 ) -> list[Repeat]:
     """Send the calls of a plan. If this is interrupted, or runs twice at once, no call runs twice.
 
@@ -61,11 +61,8 @@ def carry_out(
             socket = control.store.flows.socket(name, network)
             not_failed = [call for call in calls if call.status is not CallStatus.FAILED]
             for batch in call_pages.by_input_size(control, not_failed, _MESSAGES_PER_BATCH):
-                count_before = len(retries) + len(new_runs)
                 new_runs += _send_as_new_runs(control, planned, socket, batch)
-                count = len(retries) + len(new_runs)
-                if count // _CALLS_PER_REPORT > count_before // _CALLS_PER_REPORT:
-                    on_progress(f"{count:,} of {len(planned.calls):,} calls sent")
+                progress(len(retries) + len(new_runs), len(planned.calls))
     finally:
         if sent := [repeat.old for repeat in new_runs]:
             result = f"{plural(len(sent), 'call')} replayed"

@@ -7,7 +7,7 @@ rules.
 """
 
 import logging
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 
 from msgspec import Struct
@@ -32,6 +32,7 @@ lazy from flowctl.services.records import call_descent, send_warnings, tags
 lazy from flowctl.services.repairs import failed_calls, removed_failures
 lazy from flowctl.services.runs import (
     later_steps,
+    own_work,
     queued_item_tags,
     run_cancellations,
     sibling_steps,
@@ -133,7 +134,8 @@ def cancel_stored(
     refused = {} if request.is_forced else _with_other_work(control, left)
     # No program learns of a refusal here, so the tagged work must not continue.
     mixed = (run for run in left if run.id in refused)
-    if withheld := {id_ for run in mixed for id_ in _separable_calls(control, run)}:
+    withheld = {id_ for run in mixed for id_ in _calls_to_withhold(control, request.selector, run)}
+    if withheld:
         control.store.traffic.tag_requests.withhold(withheld)
 
     requested, refusals = _request_each(control, left, refused, force=request.is_forced)
@@ -145,14 +147,19 @@ def cancel_stored(
         log.warning("a cancellation by tags stops only the tagged calls: %s", refusal.message)
 
 
-def _separable_calls(control: Control, run: OpenRun) -> frozenset[str]:
-    """Return the tagged calls that may still run; none if they include the work of others."""
-    if run.tagged is None or run.has_others_in_tagged:
-        return frozenset()
+def _calls_to_withhold(control: Control, selector: Selector, run: OpenRun) -> set[str]:
+    """Return the tagged calls that may still run, without the work of others among them."""
+    if run.tagged is None:
+        return set()
 
     finished = {call.id for call in run.calls if call.status is CallStatus.FINISHED}
+    if run.has_others_in_tagged:
+        return (
+            own_work.find(control, selector, run.calls, run.tagged, run.other_receivers) - finished
+        )
+
     sent = control.store.traffic.runs.unrecorded(run.id)
-    return (run.tagged - finished) | {call.id for call in sent if call.parent in run.tagged}
+    return {*(run.tagged - finished), *(call.id for call in sent if call.parent in run.tagged)}
 
 
 def _with_other_work(control: Control, runs: Sequence[OpenRun]) -> dict[str, Refused]:
@@ -419,6 +426,8 @@ def _open_runs_from(
 
     others = tagged_calls.other_tags({tag for tag, _ in receivers}, tuple(keyed_calls))
     other_receivers = tagged_calls.other_receivers(receivers, tuple(keyed_calls))
+    if tagged:
+        tagged |= _unrecorded_others(control, open_calls.values(), tagged, other_receivers)
     if with_key:
         others += tagged_calls.other_keys(traced, tagged or with_key)
     for id_ in sorted(open_calls.keys() - matching):
@@ -434,6 +443,18 @@ def _open_runs_from(
         )
         for id_, run_calls in open_calls.items()
     ]
+
+
+def _unrecorded_others(
+    control: Control, runs: Iterable[Sequence[Call]], tagged: Set[str], other_receivers: Set[str]
+) -> set[str]:
+    """Return the queued and future calls with other values that tagged calls have caused."""
+    ids: set[str] = set()
+    if other_receivers - tagged:
+        with suppress(StateDenied):  # `_effect_on_steps` refuses such an account
+            for run_calls in filter(None, runs):
+                ids.update(id_ for id_, _ in own_work.unrecorded(control, run_calls, tagged))
+    return ids & other_receivers
 
 
 def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]:

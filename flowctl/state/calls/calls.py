@@ -39,6 +39,7 @@ from flowctl.state.db.fields import moment
 from flowctl.state.db.rows import among, cached_sql, count, load, select
 from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import (
+    HAS_FAILED,
     IS_UNFINISHED,
     CallRow,
     EventRow,
@@ -58,9 +59,6 @@ _INPUT_BYTES = 8 << 20
 
 PageCursor = tuple[Any, int]
 """Where a call is in a sorted listing: the value that it is sorted by, and its number."""
-
-_HAS_FAILED = SQL("status || '' = 'failed'")
-"""Beside IDs; in this form, no database reads all failures by the index of the status."""
 
 
 class Calls(Repository):
@@ -322,7 +320,7 @@ class Calls(Repository):
         """Return those of these calls whose input is not recorded."""
         has_none = CallRow.input_type == ""
         parts = (
-            select(self.database, [CallRow.id], CallRow.id.in_(chunk), has_none)
+            select(self.database, [CallRow.id], among(self.database, CallRow.id, chunk), has_none)
             for chunk in chunks(ids)
         )
         return {id_ for rows in parts for (id_,) in rows}
@@ -363,7 +361,7 @@ class Calls(Repository):
     def failed_in(self, run_ids: Sequence[str]) -> list[Call]:
         """Return the failed calls of some runs, oldest first."""
         in_runs = among(self.database, CallRow.run_id, run_ids)
-        return list_calls(self.database, in_runs, _HAS_FAILED)
+        return list_calls(self.database, in_runs, SQL(HAS_FAILED))
 
     @reading
     def of_runs(self, run_ids: Sequence[str]) -> list[Call]:
@@ -520,11 +518,6 @@ class Calls(Repository):
         if not filter.status:
             where.append(CallRow.status.in_(sorted(TERMINAL)))
         return CallDeletion(self.database).delete(where, sys.maxsize)
-
-    def delete_failed(self, ids: Sequence[str]) -> int:
-        """Do the same as `delete` for those of these calls that have failed."""
-        where = [among(self.database, CallRow.id, ids), _HAS_FAILED, ~awaits_dropped_steps()]
-        return CallDeletion(self.database).delete(where, sys.maxsize, chunk=len(ids) + 1)
 
     def delete_runs(self, run_ids: Sequence[str]) -> int:
         """Do the same as `delete` for the calls of some runs."""

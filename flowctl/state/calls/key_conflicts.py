@@ -81,8 +81,7 @@ def refuse_replacements(
     for _, ids in sorted(lists.items()):  # the order of the locks
         if replacement := values.admit(network, uses[ids[0]], ids):
             reasons = dict.fromkeys(replacement.new, refused_sends.REPLACES_VALUE)
-            first_ids = dict.fromkeys(replacement.new, refused_sends.NO_KEY)
-            _replace_by_letters(database, sender, reasons, first_ids)
+            _replace_by_letters(database, sender, reasons, {id_: id_ for id_ in reasons})
 
 
 def _lacks_result(database: Database, record: _Record) -> bool:

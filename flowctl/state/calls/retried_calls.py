@@ -1,4 +1,4 @@
-"""Reopens the records of failed and purged calls before their messages are sent back.
+"""Retries and gives up failed calls, and reopens purged ones whose messages return.
 
 A failure is retried in one of two ways. Either its own message returns, and the same record becomes
 `queued` again. Or a new call in the same run names it in `replays`, and the failed record stays.
@@ -7,8 +7,9 @@ A failure is retried in one of two ways. Either its own message returns, and the
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
 
+from msgspec import structs
 from peewee import SQL
 
 from flowctl.errors import Refused, StateDenied
@@ -21,6 +22,7 @@ from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas_transaction import StepEnd
+from flowctl.state.calls.call_deletion import CallDeletion
 from flowctl.state.calls.call_rows import lock_records
 from flowctl.state.calls.call_starts import clear_starts
 from flowctl.state.calls.canvas import Canvases
@@ -28,17 +30,34 @@ from flowctl.state.calls.canvas_failures import CanvasFailures
 from flowctl.state.calls.canvas_rows import CanvasRows
 from flowctl.state.calls.dropped import find_cancelled, find_cancelled_scopes
 from flowctl.state.calls.kept_places import free_unless_needed, keeping_canvases
+from flowctl.state.calls.parked import ParkedMessages
 from flowctl.state.calls.run_rows import count_finished
 from flowctl.state.calls.settlements import Repair, Settlement, Settlements
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import select, write_events
-from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow
+from flowctl.state.db.rows import among, select, write_events
+from flowctl.state.db.traffic_tables import HAS_FAILED, IS_UNRUN, CallRow
 from flowctl.state.networks.call_ends import record_cancelled, record_reopened
+from flowctl.state.records.retention import awaits_dropped_steps
 lazy from flowctl.state.calls import former_records, outbox
 
 _AWAITED = f"SELECT object, at FROM event WHERE object = {{0}} AND action = '{AWAITED}'"
+
+
+class Resend(NamedTuple):
+    """A failed call with the message that retries it."""
+
+    call: Call
+    outgoing: Outgoing
+    is_letter: bool = False
+    """Whether the message replaces a dead letter."""
+    restarts_canvas: bool = False
+
+    @property
+    def is_new_call(self) -> bool:
+        """Whether another call does the work, and the failed record stays."""
+        return self.outgoing.message.id != self.call.id
 
 
 class RetriedCalls(Repository):
@@ -52,21 +71,59 @@ class RetriedCalls(Repository):
         """
         return sum(map(self._reopen_failed, chunks(ids)))
 
-    def reopen_for_retry(self, calls: Sequence[Call]) -> None:
-        """Do the same as `reopen`; raises `Refused` for a cancelled call, and reopens no more."""
-        for chunk in chunks(calls):
-            self._reopen_uncancelled(chunk)
-
     @writing
+    def store(self, resends: Sequence[Resend]) -> tuple[list[Resend], list[Outgoing]]:
+        """Retry failures: take their dead letters, settle them, and put the messages in the outbox.
+
+        Returns the retries that no other command has made first, and the messages to publish.
+
+        Raises:
+            Refused: a call was cancelled; nothing is changed.
+        """
+        parked = ParkedMessages(self.database)
+        calls = {resend.call.id: resend.call for resend in resends}
+        # A dead letter may stand for a call that is not recorded as failed.
+        failed = [call for call in calls.values() if call.finished_at]
+        self._lock_canvases(failed)
+        lock_records(self.database, [call.id for call in failed])
+        repaired = {call.id for call in failed} - {call.id for call in self.find_pending(failed)}
+
+        pending = [resend for resend in resends if resend.call.id not in repaired]
+        taken = parked.delete_letters([one.call.id for one in pending if one.is_letter])
+        pending = [one for one in pending if not one.is_letter or one.call.id in taken]
+
+        same = [resend for resend in pending if not resend.is_new_call]
+        for chunk in chunks([resend.call for resend in same]):
+            self._reopen_uncancelled(chunk)
+        outgoing = parked.send([resend.outgoing for resend in same])
+
+        new = [self._in_outer_canvas(resend) for resend in pending if resend.is_new_call]
+        new = [resend for resend in new if self._retry_as_new_call(resend.call, resend.outgoing)]
+        outgoing += [resend.outgoing for resend in new if not resend.outgoing.delay]
+        return [*same, *new], outgoing
+
+    def _lock_canvases(self, calls: Sequence[Call]) -> None:
+        """Lock the canvases of steps before their records, as a commit does."""
+        pointers = (read_pointer(call.canvas) for call in calls if call.canvas)
+        CanvasRows(self.database).lock({pointer.canvas for pointer in pointers if pointer})
+
+    def _in_outer_canvas(self, resend: Resend) -> Resend:
+        """Close the reports of a canvas that starts again, and give the new call its position."""
+        if not resend.restarts_canvas:
+            return resend
+        position = self._canvas_failures().abandon(resend.call.id)
+        message = structs.replace(resend.outgoing.message, canvas=position)
+        return resend._replace(outgoing=structs.replace(resend.outgoing, message=message))
+
     def _reopen_uncancelled(self, calls: Sequence[Call]) -> None:
-        is_failed = CallRow.id.in_([call.id for call in calls]), CallRow.status == CallStatus.FAILED
+        ids = [call.id for call in calls]
+        is_failed = among(self.database, CallRow.id, ids), SQL(HAS_FAILED)
         failed = {id_ for (id_,) in select(self.database, [CallRow.id], *is_failed)}
         if failed:  # a call that is open again needs its message, also to end as cancelled
             self._reopen_failed(sorted(failed))
             self._refuse_cancelled([call for call in calls if call.id in failed])
 
-    @writing
-    def retry_as_new_call(self, call: Call, outgoing: Outgoing) -> bool:
+    def _retry_as_new_call(self, call: Call, outgoing: Outgoing) -> bool:
         """Settle a failure with a new call of its run; return whether its message was stored.
 
         Raises:
@@ -125,12 +182,6 @@ class RetriedCalls(Repository):
         query = "SELECT id FROM call WHERE id = {0} AND status || '' = 'finished'"
         return {id_ for (id_,) in look_up(self.database, query, [(id_,) for id_ in ids])}
 
-    @reading
-    def find_started(self, ids: Sequence[str]) -> set[str]:
-        """Return those of these calls whose start is recorded."""
-        query = "SELECT id FROM call WHERE id = {0} AND started_at IS NOT NULL"
-        return {id_ for (id_,) in look_up(self.database, query, [(id_,) for id_ in ids])}
-
     def find_retries(self, calls: Sequence[Call]) -> dict[CallId, set[CallId]]:
         """Return the new calls with which these were retried in their runs."""
         return Settlements(self.database).retries([call.id for call in calls])
@@ -142,7 +193,8 @@ class RetriedCalls(Repository):
         taken = set(self.find_retries(calls))
         fields = [CallRow.id, CallRow.status, CallRow.finished_at]
         for chunk in chunks(list(ends)):
-            for id_, status, end in select(self.database, fields, CallRow.id.in_(chunk)):
+            named = among(self.database, CallRow.id, chunk)
+            for id_, status, end in select(self.database, fields, named):
                 if status is not CallStatus.FAILED or end != ends[id_]:
                     taken.add(id_)
         return [call for call in calls if call.id not in taken]
@@ -165,9 +217,9 @@ class RetriedCalls(Repository):
 
     @writing
     def give_up(self, ids: Sequence[str]) -> None:
-        """Record these failed calls as cancelled. For a running canvas, that is final.
+        """Record these failed calls as cancelled, and delete their dead letters.
 
-        A map with `omit_cancelled` continues without their items.
+        For a running canvas, that is final. A map with `omit_cancelled` continues without them.
         """
         canvases = Canvases(self.database)
         rows = canvases.rows
@@ -177,10 +229,20 @@ class RetriedCalls(Repository):
             count_finished(self.database, (), canvases.finished.elements())
         CanvasFailures(rows).give_up(ids)
         for chunk in chunks(ids):
-            failed = [CallRow.id.in_(chunk), CallRow.status == CallStatus.FAILED]
+            failed = [among(self.database, CallRow.id, chunk), SQL(HAS_FAILED)]
             record_cancelled(self.database, failed, BY_USER)
         free_unless_needed(rows, keeping)
         Settlements(self.database).add([Settlement(CallId(id_), Repair.GIVEN_UP) for id_ in ids])
+        ParkedMessages(self.database).delete_letters(ids)
+
+    @writing
+    def forget(self, ids: Sequence[str]) -> set[str]:
+        """Delete failed calls with their dead letters; return the calls that had either."""
+        database = self.database
+        is_deletable = among(database, CallRow.id, ids), SQL(HAS_FAILED), ~awaits_dropped_steps()
+        recorded = {id_ for (id_,) in select(database, [CallRow.id], *is_deletable)}
+        CallDeletion(database).delete(is_deletable, len(ids) + 1, chunk=len(ids) + 1)
+        return recorded | ParkedMessages(database).delete_letters(ids)
 
     def find_awaited(self, calls: Sequence[Call]) -> list[Call]:
         """Return those of these calls whose retry a gather or join awaits, in uncancelled runs."""
@@ -234,20 +296,12 @@ class RetriedCalls(Repository):
         """Return the canvas of each call that carries the failure of these canvases or steps."""
         return self._canvas_failures().carriers(canvases, steps)
 
-    @writing
-    def abandon_canvas(self, id_: CallId) -> str:
-        """Close the reports of a canvas that starts again as another call.
-
-        Return its pointer in an outer canvas.
-        """
-        return self._canvas_failures().abandon(id_)
-
     def _canvas_failures(self) -> CanvasFailures:
         return CanvasFailures(CanvasRows(self.database))
 
     @writing
     def _reopen_failed(self, ids: Sequence[str]) -> int:
-        is_failed = CallRow.status == CallStatus.FAILED
+        is_failed = SQL(HAS_FAILED)
         failed = select(self.database, [CallRow.id], CallRow.id.in_(list(ids)), is_failed)
         count = self._reopen(ids, is_failed)
         clear_starts(self.database, [id_ for (id_,) in failed])

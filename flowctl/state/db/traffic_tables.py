@@ -31,6 +31,8 @@ from flowctl.state.db.tables import Table
 _UNRUN = "({0}worker = '' AND {0}started_at IS NULL AND {0}status IN ('failed', 'cancelled'))"
 IS_UNRUN, CALL_IS_UNRUN = _UNRUN.format(""), _UNRUN.format("call.")
 """The SQL condition that a call ended without a worker; if its message returns, it runs."""
+HAS_FAILED = "status || '' = 'failed'"
+"""For calls that are selected by IDs: no database then reads all failures by their index."""
 WAITS_UNSTARTED = "(status || '' = 'waiting' AND started_at IS NULL)"
 """The SQL condition that a call waits, but not for its composition; it uses no index.
 

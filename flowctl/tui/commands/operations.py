@@ -20,10 +20,9 @@ from flowctl.recipe.changes.change_text import summary
 from flowctl.services.control import Control
 from flowctl.services.editing.copies import Copied
 from flowctl.services.networks.plans import Plan
-from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.tui.commands.action_runner import ActionRunner
+from flowctl.tui.core import repairs
 from flowctl.tui.core.actions import Action, Binder, Effect, Group, change, command
-from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.plan_lines import plan_lines
 from flowctl.tui.core.scale_staging import is_scalable
 from flowctl.tui.core.targets import Target
@@ -31,7 +30,7 @@ lazy from flowctl.services import deletions, operations
 lazy from flowctl.services.cluster import drains, fleet, health, socket_pauses
 lazy from flowctl.services.networks import restoring
 lazy from flowctl.services.queues import queues
-lazy from flowctl.services.repairs import handled_failures
+lazy from flowctl.services.repairs.retry_plans import RetryLetters
 
 Report = Callable[[Control, Target, Any], str]
 """Describes what an operation did to a target; the last argument is what the operation returned."""
@@ -123,23 +122,19 @@ def _purged_message(_control: Control, target: Target, count: int) -> str:
     return f"{target.name}: {plural(count, 'message')} removed"
 
 
-def _requeued_message(control: Control, _target: Target, sent: tuple[QueueName, int]) -> str:
-    queue, count = sent
-    message = f"{queue}: {plural(count, 'message')} sent back"
-    return "; ".join(filter(None, [message, describe_left_out(control, queue)]))
-
-
-def _requeue_preview(control: Control, target: Target) -> list[Line]:
-    dead = queues.find(control, target.address, dead=True)
-    return warning_lines(handled_failures.letters_warning(control, dead))
-
-
-def _moved_message(control: Control, target: Target, sent: tuple[QueueName, int]) -> str:
-    goal, count = sent
-    message = f"{target.name}: {plural(count, 'message')} moved to {goal}"
+def _requeued_message(_control: Control, _target: Target, moved: operations.Moved) -> str:
     return "; ".join(
-        filter(None, [message, describe_left_out(control, QueueName(target.name), goal)])
+        [f"{moved.queue}: {plural(moved.messages, 'message')} sent back", *moved.notes]
     )
+
+
+def _requeue_of(control: Control, target: Target) -> RetryLetters:
+    return RetryLetters(queues.find(control, target.address, dead=True))
+
+
+def _moved_message(_control: Control, target: Target, moved: operations.Moved) -> str:
+    message = f"{target.name}: {plural(moved.messages, 'message')} moved to {moved.queue}"
+    return "; ".join([message, *moved.notes])
 
 
 def _agent_message(_control: Control, _target: Target, agent: Agent) -> str:
@@ -327,7 +322,7 @@ CHANGES = (
         "retry: send the dead letters back to run again",
         _requeued_message,
         warning=_letters_warning,
-        preview=_requeue_preview,
+        preview=repairs.preview(_requeue_of),
     ),
     _change(
         "queue.move",

@@ -1,7 +1,6 @@
 """The list of calls, and operations such as replay and retry."""
 
 import re
-from collections.abc import Sequence
 from typing import Any
 
 from msgspec.structs import replace
@@ -9,8 +8,7 @@ from msgspec.structs import replace
 from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.calls import Call
-from flowctl.model.calls.replay_plans import ReplayPlan
+from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.output.presenters import kinds
@@ -24,28 +22,22 @@ from flowctl.portable.formats.written_numbers import rewrite
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
+from flowctl.services.repairs.plans import Repair, plan
 from flowctl.services.values.edited_inputs import with_marks
+from flowctl.tui.core import repairs
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
-from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.protocols import ViewScreen
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import View
 from flowctl.tui.widgets.prompt import Question
 lazy from flowctl.services.calls import calls
-lazy from flowctl.services.repairs import (
-    earlier_replays,
-    handled_failures,
-    remedies,
-    removed_failures,
-    repeating,
-    replay_plans,
-    replay_sending,
-    replays,
-    retry_checks,
-    retrying,
-)
+lazy from flowctl.services.repairs import repeating
+lazy from flowctl.services.repairs.failed_calls import Choice
+lazy from flowctl.services.repairs.giving_up import GiveUp
+lazy from flowctl.services.repairs.replaying import Replay, ReplayMatching
+lazy from flowctl.services.repairs.retry_plans import Retry
 
 DEPTHS = (300, 1_000, 3_000, 10_000)
 """The number of calls that are read; it grows when the user scrolls down or filters."""
@@ -64,17 +56,23 @@ def _status(*statuses: CallStatus) -> Any:
     return lambda target: str(target.document.get("status", "")) in statuses
 
 
+def _again_of(control: Control, target: Target, edited: Payload | None = None) -> Repair:
+    """Return the repair that runs a failed call again in its run, and any other as a new run."""
+    if calls.find(control, target.name).status is CallStatus.FAILED:
+        return Retry(_named(target), edited)
+    return Replay([target.name], edited)
+
+
 def _again(control: Control, target: Target, argument: str) -> str:
-    """Run a call again with another input: a failed one in its run, any other as a new run."""
-    edited = calls.json_payload(argument)
-    old = calls.find(control, target.name)
-    if old.status is CallStatus.FAILED:
-        retrying.retry(control, [old], edited, named=True, is_confirmed=True)
-        return f"{old.id[:12]} runs again with a new input"
-    repeat = replays.replay(control, old.id, edited)
-    return "; ".join(
-        [f"{old.id[:12]} runs again with a new input as {repeat.id[:12]}", *repeat.notes]
-    )
+    repair = _again_of(control, target, calls.json_payload(argument))
+    return _repeat(control, repair, f"{target.name[:12]} runs again with a new input")
+
+
+def _repeat(control: Control, repair: Repair, outcome: str) -> str:
+    """Run one call again; the report names its new run, if it gets one."""
+    repaired, notes = repairs.run(control, repair)
+    new_runs = [repeat for repeat in repaired.repeats if repeat.run_id != repeat.old.run_id]
+    return "; ".join([outcome + "".join(f" as {repeat.id[:12]}" for repeat in new_runs), *notes])
 
 
 def _again_line(target: Target, argument: str) -> str:
@@ -83,55 +81,49 @@ def _again_line(target: Target, argument: str) -> str:
     return line("flowctl", *verb, target.name, "--input", argument)
 
 
+def _named(target: Target) -> Choice:
+    return Choice(names=(target.name,))
+
+
+def _replay_of(_control: Control, target: Target) -> Repair:
+    return Replay([target.name])
+
+
 def _replay(control: Control, target: Target, _argument: str) -> str:
-    repeat = replays.replay(control, target.name)
-    return "; ".join([f"{target.name[:12]} runs again as {repeat.id[:12]}", *repeat.notes])
+    return _repeat(control, _replay_of(control, target), f"{target.name[:12]} runs again")
 
 
-def _replay_preview(control: Control, target: Target) -> list[Line]:
-    call = calls.find(control, target.name)
-    return warning_lines(earlier_replays.replay_warning(control, [call]))
+def _retry_of(_control: Control, target: Target) -> Repair:
+    return Retry(_named(target))
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
-    retrying.retry(control, [calls.find(control, target.name)], named=True, is_confirmed=True)
-    return f"{target.name[:12]} retried in its run"
+    return _repeat(control, _retry_of(control, target), f"{target.name[:12]} retried in its run")
 
 
-def retry_all(control: Control, chosen: Sequence[Call], subject: str) -> str:
-    """Retry those of the failed calls of a run, an error or a version that can be retried."""
-    failed, notes = retry_checks.retriable(control, chosen)
-    if not failed:
-        raise remedies.nothing_retried(control, chosen, notes, subject)
-
-    count = len(retrying.retry(control, failed))
-    return "; ".join([f"{subject}: {plural(count, 'call')} retried", *notes])
-
-
-def _retry_preview(control: Control, target: Target) -> list[Line]:
-    call = calls.find(control, target.name)
-    return warning_lines(handled_failures.retry_warning(control, [call]))
+def _forget_of(_control: Control, target: Target) -> Repair:
+    return GiveUp(_named(target))
 
 
 def _forget(control: Control, target: Target, _argument: str) -> str:
-    removed_failures.remove(control, [calls.find(control, target.name)])
+    repairs.run(control, _forget_of(control, target))
     return f"failure {target.name[:12]} deleted"
 
 
-def _version_plan(control: Control, target: Target) -> ReplayPlan:
-    return replay_plans.plan(control, selecting(control, CallFilter(), ran_by=target.address))
+def _version_replay(control: Control, target: Target) -> Repair:
+    return ReplayMatching(selecting(control, CallFilter(), ran_by=target.address))
 
 
 def _version_preview(control: Control, target: Target) -> list[Line]:
-    rows = plan_text(_version_plan(control, target)).splitlines()
+    rows = plan_text(plan(control, _version_replay(control, target)).replay_effects()).splitlines()
     return [
         Line((Span(row, Tone.WARN if row.startswith("warning") else Tone.PLAIN),)) for row in rows
     ]
 
 
 def _replay_version(control: Control, target: Target, _argument: str) -> str:
-    repeats = replay_sending.carry_out(control, _version_plan(control, target))
-    return f"{target.address}: {plural(len(repeats), 'call')} replayed"
+    repaired, _ = repairs.run(control, _version_replay(control, target))
+    return f"{target.address}: {plural(repaired.count, 'call')} replayed"
 
 
 _ENDED = _status(*TERMINAL)
@@ -142,7 +134,7 @@ CHANGES = (
         "",
         "replay: run the call again as a new run",
         Danger.MODERATE,
-        Effect(command("replay"), _replay, "replay", preview=_replay_preview),
+        Effect(command("replay"), _replay, "replay", preview=repairs.preview(_replay_of)),
         _ENDED,
     ),
     change(
@@ -150,7 +142,7 @@ CHANGES = (
         "Q",
         "retry the failed call in its run",
         Danger.MODERATE,
-        Effect(command("errors retry"), _retry, "retry", preview=_retry_preview),
+        Effect(command("errors retry"), _retry, "retry", preview=repairs.preview(_retry_of)),
         lambda target: _FAILED(target) and not target.is_caught,
     ),
     change(
@@ -158,7 +150,13 @@ CHANGES = (
         "",
         "run the call again with a new input",
         Danger.MODERATE,
-        Effect(_again_line, _again, "again", argument="input as JSON", preview=_retry_preview),
+        Effect(
+            _again_line,
+            _again,
+            "again",
+            argument="input as JSON",
+            preview=repairs.preview(_again_of),
+        ),
         _ENDED,
     ),
     change(
@@ -170,6 +168,7 @@ CHANGES = (
             command("errors rm", lambda target, _: [target.name, "-y"]),
             _forget,
             "forget",
+            preview=repairs.preview(_forget_of),
         ),
         _FAILED,
     ),

@@ -9,20 +9,21 @@ from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName, address_of, is_dead, network_of
 from flowctl.model.calls.messages import Message
 from flowctl.output.presenters.queues import message_table
-from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.listing import Board, Row, board, in_order
 from flowctl.output.render.basics.searches import RowFilter
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
+from flowctl.services.repairs.plans import carry_out, plan
+from flowctl.tui.core import repairs
 from flowctl.tui.core.actions import Action, Effect, Group, change, command
 from flowctl.tui.core.background_reads import Read
-from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
 lazy from flowctl.services.queues import queues
-lazy from flowctl.services.repairs import handled_failures
+lazy from flowctl.services.repairs.retry_plans import RetryLetters
 
 ROWS = 200
 """The maximum number of messages that are listed, oldest first."""
@@ -47,17 +48,21 @@ def _delete(control: Control, target: Target, _argument: str) -> str:
 
 def _move(control: Control, target: Target, argument: str) -> str:
     goal = queues.find(control, argument)
-    queues.move(control, _queue(target), goal, [target.name])
+    if RetryLetters.is_move(_queue(target), goal):
+        planned = plan(control, RetryLetters(_queue(target), [target.name], target=goal))
+        carry_out(control, planned)
+    else:
+        queues.move(control, _queue(target), goal, [target.name])
     return f"message {target.name[:12]} moved to {goal}"
 
 
+def _requeue_of(_control: Control, target: Target) -> RetryLetters:
+    return RetryLetters(_queue(target), [target.name])
+
+
 def _requeue(control: Control, target: Target, _argument: str) -> str:
-    homes = queues.retry(control, _queue(target), [target.name], is_confirmed=True)
-    return f"message {target.name[:12]} moved back to {', '.join(homes)}"
-
-
-def _requeue_preview(control: Control, target: Target) -> list[Line]:
-    return warning_lines(handled_failures.letters_warning(control, _queue(target), [target.name]))
+    repaired, _ = repairs.run(control, _requeue_of(control, target))
+    return f"message {target.name[:12]} moved back to {', '.join(repaired.queues)}"
 
 
 def _is_dead(target: Target) -> bool:
@@ -95,7 +100,7 @@ CHANGES = (
             command("queue retry", lambda target, _: [_queue(target), target.name]),
             _requeue,
             "requeue",
-            preview=_requeue_preview,
+            preview=repairs.preview(_requeue_of),
         ),
         _is_dead,
     ),

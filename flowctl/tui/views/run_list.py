@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from msgspec import structs
 
 from flowctl.base.text.formatting import one_line, plural, printable
-from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
+from flowctl.errors import FlowError, InvalidInput, NotFound
 from flowctl.model.addresses import Address
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_queries import CallFilter
@@ -42,18 +42,19 @@ from flowctl.output.render.calls.cancellations import describe_cancellation
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
+from flowctl.tui.core import repairs
 from flowctl.tui.core.actions import Action, Binder, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
-from flowctl.tui.core.confirmation import sentence, warning_lines
+from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.detailed_list import DetailedList, RowPanel
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.selector_terms import split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
-from flowctl.tui.views.calls import retry_all
 lazy from flowctl.output.render.calls import run_lists
 lazy from flowctl.services.networks import task_names
-lazy from flowctl.services.repairs import handled_failures, retry_checks
+lazy from flowctl.services.repairs.retry_plans import Retry
+lazy from flowctl.services.repairs.selections import Listed
 lazy from flowctl.services.runs import run_calls, run_cancellations, run_list
 
 ROWS = 200
@@ -123,17 +124,13 @@ def _cancel_all(
     ]
 
 
+def _retry_of(control: Control, target: Target) -> Retry:
+    return Retry(Listed(run_calls.failed(control, target.name), CallFilter()))
+
+
 def _retry(control: Control, target: Target, _argument: str) -> str:
-    return retry_all(control, run_calls.failed(control, target.name), f"run {target.name[:12]}")
-
-
-def _retry_preview(control: Control, target: Target) -> list[Line]:
-    try:
-        failed, notes = retry_checks.retriable(control, run_calls.failed(control, target.name))
-    except (Refused, NotFound) as error:  # the warnings about the other runs are still needed
-        return warning_lines(error.message)
-    warnings = [handled_failures.retry_warning(control, failed), *notes]
-    return [row for warning in warnings for row in warning_lines(warning)]
+    subject = f"run {target.name[:12]}"
+    return repairs.report(control, _retry_of(control, target), subject, "call", "retried")
 
 
 def _shown_approvals(target: Target) -> Sequence[str]:
@@ -200,7 +197,7 @@ CHANGES = (
             _retry,
             "retry",
             warning=lambda target: _count_and_tags(target, "failed", "failed call"),
-            preview=_retry_preview,
+            preview=repairs.preview(_retry_of),
         ),
         _has_failed,
     ),

@@ -1,24 +1,19 @@
 """The versions of a network, to compare and restore, and their rollouts, to promote or abort."""
 
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.rollouts import RolloutState
-from flowctl.output.render.basics.lines import Line
 from flowctl.planning.rollout_reports import sentence
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.repairs.failed_calls import Choice
+from flowctl.tui.core import repairs
 from flowctl.tui.core.actions import Action, Effect, Group, change, command
-from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
-from flowctl.tui.views.calls import retry_all
 lazy from flowctl.services.networks import rollouts
-lazy from flowctl.services.repairs import failed_calls, handled_failures
-
-_MOST_RETRIED = 100_000
+lazy from flowctl.services.repairs.retry_plans import Retry
 
 
 class Versions(ListView):
@@ -58,17 +53,12 @@ def _decision(verb: str, key: str, summary: str, state: RolloutState) -> Action:
     return change(f"rollout.{verb}", key, summary, Danger.MODERATE, effect, _is_active)
 
 
-def _failures(control: Control, target: Target) -> list[Call]:
-    ran_by = selecting(control, CallFilter(limit=_MOST_RETRIED), ran_by=target.name)
-    return failed_calls.failures(control, Choice(filter=ran_by))
-
-
-def _retry_preview(control: Control, target: Target) -> list[Line]:
-    return warning_lines(handled_failures.retry_warning(control, _failures(control, target)))
+def _retry_of(control: Control, target: Target) -> Retry:
+    return Retry(Choice(filter=selecting(control, CallFilter(), ran_by=target.name)))
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
-    return retry_all(control, _failures(control, target), target.name)
+    return repairs.report(control, _retry_of(control, target), target.name, "call", "retried")
 
 
 def _is_withdrawn(target: Target) -> bool:
@@ -89,7 +79,9 @@ CHANGES = (
         "Q",
         "retry the calls that failed on the withdrawn version",
         Danger.MODERATE,
-        Effect(command("errors retry --ran-by"), _retry, "retry", preview=_retry_preview),
+        Effect(
+            command("errors retry --ran-by"), _retry, "retry", preview=repairs.preview(_retry_of)
+        ),
         _is_withdrawn,
     ),
 )

@@ -59,7 +59,6 @@ def test_dead_letters_of_cancelled_runs_are_left_out(
 ) -> None:
     answer = command.ok("queue", *words)
     assert "1 message moved" in answer.err
-    assert "1 dead letter left out: cancelled, or of a cancelled run" in answer.err
-    assert f"`flowctl replay {CANCELLED}` runs such a call again" in answer.err
+    assert "1 call of cancelled runs skipped" in answer.err
     left = command.ok("queue", "peek", "p.f", "--dead", "-o", "json").json
     assert [item["id"] for item in left["items"]] == [CANCELLED]

@@ -23,6 +23,8 @@ from flowctl.services.repairs import (
     retrying,
     unhandled_failures,
 )
+from flowctl.services.repairs.plans import plan
+from flowctl.services.repairs.retry_plans import RetryLetters
 
 app = App("docs")
 
@@ -98,8 +100,7 @@ def test_a_retry_of_a_step_warns_of_the_error_plug_of_the_outermost_task(flow: L
     warning = handled_failures.retry_warning(control, [step])
     assert f"failure of tasks.batch to tasks.clean_up, in run {handle.id[:12]}" in warning
     assert handled_failures.retry_warning(control, [handle.call]) == warning
-    assert handled_failures.letters_warning(control, "docs.tasks.store.dead") == warning
-    assert handled_failures.letters_warning(control, "docs.tasks.store.dead", ["other"]) == ""
+    assert plan(control, RetryLetters("docs.tasks.store.dead")).warning == warning
 
 
 def test_the_error_plug_of_a_task_counts_only_if_the_call_is_no_step(flow: LocalFlow) -> None:

@@ -13,7 +13,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from flowctl import LocalFlow
-from flowctl.errors import CallFailed, KeyConflict
+from flowctl.errors import CallFailed, KeyConflict, Refused
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.cluster.retention import Age
@@ -22,6 +22,9 @@ from flowctl.portable.formats.fingerprints import Fingerprint, fingerprint
 from flowctl.services.calls import calls
 from flowctl.services.records import retention
 from flowctl.services.repairs import removed_failures, replays, retrying
+from flowctl.services.repairs.failed_calls import Choice
+from flowctl.services.repairs.plans import plan
+from flowctl.services.repairs.retry_plans import Retry
 
 APP = """
 from dataclasses import dataclass, field
@@ -259,15 +262,29 @@ def test_a_list_that_replaces_a_value_runs_nothing(flow, shop):
     assert shop.done == [1, 2, 3]
 
 
-def test_the_replaced_value_of_a_task_fails_and_its_retry_repeats_no_work(flow, shop):
+def test_the_replaced_value_of_a_task_fails_and_has_no_retry(flow, shop):
     shop.payroll.send([1, 2])
     shop.payroll.send([1, 20])
 
     (failed,) = refused(flow)
     assert "lacks an earlier value" in failed.failure.message
-    retry(flow, failed)
-    retry(flow, *refused(flow))
+    with pytest.raises(Refused, match="has no retry"):
+        retry(flow, failed)
+    assert plan(flow._control, Retry(Choice())).notes == [
+        "1 call with refused keys, which could repeat work, skipped"
+    ]
     assert (shop.done, len(refused(flow))) == ([1, 2], 1)
+
+
+def test_a_refused_send_does_not_run_from_its_record(flow, shop):
+    shop.charge.options(key="payroll").send(1)
+    shop.pay_one.send(20)
+    (failed,) = refused(flow)
+    flow._control.store.traffic.parked.delete_letters([failed.id])
+
+    with pytest.raises(Refused, match="only its dead letter had that key"):
+        retry(flow, failed)
+    assert shop.done == [1]
 
 
 def test_a_refused_value_never_takes_the_key_of_another(flow, shop):
@@ -279,7 +296,6 @@ def test_a_refused_value_never_takes_the_key_of_another(flow, shop):
     removed_failures.remove(flow._control, [declined])
     flow.advance("1m")
 
-    retry(flow, *refused(flow))
     shop.payroll.send([1, 2])
 
     assert shop.done == [1, 2]

@@ -134,7 +134,7 @@ def test_nobody_is_advised_to_replay_one_step_after_a_deadline(flow):
     handle = run_plan.send("late")
     flow.advance("6m")
     step = call_of(handle, "charge")
-    assert f"`flowctl errors retry {step}`" in output(flow, "queue", "retry", DEAD)
+    assert f"flowctl replay {handle.id[:12]}" in output(flow, "queue", "retry", DEAD)
     assert f"flowctl replay {handle.id[:12]}" in output(flow, "errors", "retry", step)
     stopped = call_of(handle, "charge", "cancelled")
     assert f"flowctl show run {handle.id}" in output(flow, "errors", "retry", stopped)

@@ -52,6 +52,10 @@ def remove_tenant() -> None:
     app.delete_calls(TAG)
 
 
+def cancel() -> None:
+    app.cancel_runs(TAG)
+
+
 def erase() -> None:
     app.delete_calls(TAG)
 
@@ -174,6 +178,26 @@ def test_the_request_of_a_task_ends_no_other_work(flow: LocalFlow) -> None:
     with pytest.raises(CallFailed, match="withheld"):
         strict.result()
     assert sorted(DONE) == ["a", "after", "b"]
+
+
+@on_sqlite
+def test_cancelled_work_does_not_run_beside_the_work_of_others_in_its_calls(
+    flow: LocalFlow,
+) -> None:
+    def send_both() -> Any:
+        charge.options(delay="1h").send("sent")
+        bill.send("other")
+        return charge.options(delay="1h").s("step") | charge
+
+    PLANS["both"] = send_both
+    PLANS["future"] = lambda: notify.options(delay="1h").s("third") | charge.s("future")
+    for plan in ("both", "future"):
+        run_plan.options(tags=TAG).send(plan)
+    charge.options(delay="1h").send("bystander")
+
+    in_task(cancel)
+    end_delays(flow)
+    assert sorted(DONE) == ["bystander", "other", "third"]
 
 
 @on_sqlite

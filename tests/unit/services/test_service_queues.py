@@ -6,6 +6,7 @@ from flowctl.model.calls.messages import Message
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from tests.support import stores
+from tests.support.repairs import retry_letters
 from tests.support.stores import apply, outgoing, shop
 
 QUEUE = "shop.store.save"
@@ -33,7 +34,7 @@ def test_dead_letters_of_a_plug_that_is_gone_go_to_their_socket(control: Control
             outgoing("c", DEAD, origin=QUEUE),
         ],
     )
-    assert queues.retry(control, DEAD, []) == {QUEUE: 2, plug: 1}
+    assert retry_letters(control, DEAD, []) == {QUEUE: 2, plug: 1}
     assert (ids(control, QUEUE), ids(control, plug), ids(control, DEAD)) == (["a", "c"], ["b"], [])
 
 

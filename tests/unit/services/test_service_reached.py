@@ -20,6 +20,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import applying, network_edits, recipe_reading
 from flowctl.services.queues import queues
 from tests.support import stores
+from tests.support.repairs import retry_letters
 
 PLUG = "shop.parse.rows-store.save"
 DEAD = "shop.store.save.dead"
@@ -104,7 +105,7 @@ def test_dead_letters_never_go_to_the_queue_of_a_deleted_plug(control: Control) 
     stores.enqueue(control, [stores.outgoing("a", PLUG), stores.outgoing("b", DEAD, origin=PLUG)])
     stores.apply(control.store, stores.shop(plugs=()))
     assert queues.count_waiting(control, [PLUG]) == {PLUG: 1}, "the queue is there, with what waits"
-    assert queues.retry(control, DEAD, []) == {"shop.store.save": 1}
+    assert retry_letters(control, DEAD, []) == {"shop.store.save": 1}
     assert queues.count_waiting(control, [PLUG, "shop.store.save"]) == {
         PLUG: 1,
         "shop.store.save": 1,
@@ -118,13 +119,13 @@ def test_dead_letters_of_a_deleted_socket_stay(control: Control) -> None:
     gone = "shop.old.do.dead"
     stores.enqueue(control, [stores.outgoing("a", gone)])
     with pytest.raises(Refused, match=f"the socket of {gone} was removed"):
-        queues.retry(control, gone, [])
+        retry_letters(control, gone, [])
     assert queues.count_waiting(control, [gone]) == {gone: 1}
 
 
 def test_empty_move_records_no_change(control: Control) -> None:
     queues.ensure(control, ["shop.parse.rows", "shop.store.save", DEAD])
-    assert queues.retry(control, DEAD, []) == {}
+    assert retry_letters(control, DEAD, []) == {}
     assert queues.move(control, "shop.parse.rows", "shop.store.save", []) == 0
     assert queues.purge(control, "shop.store.save") == 0
     assert change_log.history(control) == []

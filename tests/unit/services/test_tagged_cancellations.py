@@ -5,6 +5,7 @@ import pytest
 from agentd.worker.call.sent_calls import Send, sent_calls
 from agentd.worker.call.tags import sent_tags
 from flowctl.errors import Refused
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.joining import JOINED_BY
@@ -17,6 +18,9 @@ from flowctl.planning.descent import OF_TAGS, Descent, Wiring
 from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 from flowctl.services.repairs import removed_failures, replays, retrying
+from flowctl.services.repairs.giving_up import GiveUp
+from flowctl.services.repairs.plans import carry_out, plan
+from flowctl.services.repairs.selections import Listed
 from flowctl.services.runs import found_runs, tagged_cancellations
 from flowctl.services.runs.run_progress import RunProgress
 from tests.support import stores
@@ -219,9 +223,10 @@ def test_a_removed_failure_stays_in_the_record_of_its_run(me: Control) -> None:
 def test_failures_of_other_orders_are_not_removed_by_a_tag(me: Control) -> None:
     run, ids = nightly(me, reminder(11), reminder(12), reminder(13))
     failed = [fail(me, run, id_) for id_ in ids[:2]]
-    removed_failures.refuse_other_work(me, ("order=11",), failed[:1])
+    tagged = CallFilter(tags=("order=11",))
+    assert plan(me, GiveUp(Listed(failed[:1], tagged))).refusals == []
     with pytest.raises(Refused, match=r"also end the failures of order=12$"):
-        removed_failures.refuse_other_work(me, ("order=11",), failed)
+        carry_out(me, plan(me, GiveUp(Listed(failed, tagged))))
 
 
 def test_the_key_of_a_removed_failure_can_be_used_again_and_again(me: Control) -> None:

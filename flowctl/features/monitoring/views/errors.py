@@ -12,7 +12,14 @@ from typing import NamedTuple
 from flowctl.base.text.formatting import one_line, plural, printable
 from flowctl.features.monitoring.views.matching_failures import matching_calls
 from flowctl.features.monitoring.views.row_panels import charts_panel
-from flowctl.model.addresses import SocketName, address_of, dead_queue, queue_of, socket_prefix
+from flowctl.model.addresses import (
+    QueueName,
+    SocketName,
+    address_of,
+    dead_queue,
+    queue_of,
+    socket_prefix,
+)
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.summaries import FailedCall, FailureGroup
@@ -23,7 +30,8 @@ from flowctl.output.render.calls.failures import cause_lines
 from flowctl.output.render.calls.failures import failures as table
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
-from flowctl.services.queues.cancelled_runs import describe_left_out
+from flowctl.services.repairs.plans import Repair
+from flowctl.tui.core import repairs
 from flowctl.tui.core.actions import Action, Effect, change
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import warning_lines
@@ -33,18 +41,17 @@ from flowctl.tui.core.listview import with_task_names
 from flowctl.tui.core.selector_terms import Selectors, split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
-from flowctl.tui.views.calls import retry_all
 lazy from flowctl.output.render.calls import failed_call
-lazy from flowctl.services.calls import left_calls
 lazy from flowctl.services.networks import task_names
 lazy from flowctl.services.queues import queues
 lazy from flowctl.services.records import tags
 lazy from flowctl.services.repairs import (
     earlier_replays,
     failures,
-    handled_failures,
-    removed_failures,
 )
+lazy from flowctl.services.repairs.giving_up import GiveUp
+lazy from flowctl.services.repairs.retry_plans import Retry, RetryLetters
+lazy from flowctl.services.repairs.selections import Listed
 lazy from flowctl.services.runs import activity
 
 _NAMED_MESSAGES = 3
@@ -60,15 +67,15 @@ def _selectors_of(target: Target) -> Selectors:
     return split_selectors(str(target.document.get("filter", "")))[0]
 
 
-def _calls_of(control: Control, target: Target, *, repeated: bool = False) -> list[Call]:
+def _calls_of(control: Control, target: Target, *, repeated: bool = False) -> Listed:
     selectors, terms = split_selectors(str(target.document.get("filter", "")))
     within = selectors.applied(control, CallFilter())
     failed = failures.of_group(
         control, target.network, *_socket_and_exception(target), within, repeated=repeated
     )
     if counted := set(target.document.get("matching", ())):
-        return [call for call in failed if call.id in counted]
-    return matching_calls(control, failed, terms, target.document.get("error", ""))
+        return Listed([call for call in failed if call.id in counted], within)
+    return Listed(matching_calls(control, failed, terms, target.document.get("error", "")), within)
 
 
 def _message_lines(failed: Sequence[Call]) -> list[Line]:
@@ -85,40 +92,44 @@ def _message_lines(failed: Sequence[Call]) -> list[Line]:
     return [row for text in texts for row in warning_lines(text)]
 
 
+def _dead_queue(control: Control, target: Target) -> QueueName:
+    socket, _ = _socket_and_exception(target)
+    return queues.find(control, address_of(target.network, socket), dead=True)
+
+
+def _has_records(target: Target) -> bool:
+    return bool(_socket_and_exception(target)[1])
+
+
 def _retry_group(control: Control, target: Target, _argument: str) -> str:
-    socket, exception = _socket_and_exception(target)
-    if not exception:
-        dead = queues.find(control, address_of(target.network, socket), dead=True)
-        count = sum(queues.retry(control, dead, []).values())
-        message = f"{target.name}: {plural(count, 'call')} retried"
-        return "; ".join(filter(None, [message, describe_left_out(control, dead)]))
-    return retry_all(control, _calls_of(control, target), target.name)
+    repair: Repair
+    if _has_records(target):
+        repair = Retry(_calls_of(control, target))
+    else:
+        repair = RetryLetters(_dead_queue(control, target))
+    return repairs.report(control, repair, target.name, "call", "retried")
 
 
 def _retry_preview(control: Control, target: Target) -> list[Line]:
-    socket, exception = _socket_and_exception(target)
-    if exception:
-        failed = _calls_of(control, target)
-        warning = handled_failures.retry_warning(control, failed)
-        return warning_lines(warning) + _message_lines(failed)
-    dead = queues.find(control, address_of(target.network, socket), dead=True)
-    return warning_lines(handled_failures.letters_warning(control, dead))
+    if not _has_records(target):
+        return repairs.lines_of(control, RetryLetters(_dead_queue(control, target)))
+    listed = _calls_of(control, target)
+    return repairs.lines_of(control, Retry(listed)) + _message_lines(listed.calls)
 
 
 def _delete_group(control: Control, target: Target, _argument: str) -> str:
-    socket, exception = _socket_and_exception(target)
-    if not exception:
-        dead = queues.find(control, address_of(target.network, socket), dead=True)
+    if not _has_records(target):
+        dead = _dead_queue(control, target)
         return f"{dead}: {plural(queues.purge(control, dead), 'message')} moved to the trash"
-    failed = _calls_of(control, target, repeated=True)
-    left_calls.refuse(failed)
-    return f"{target.name}: {plural(removed_failures.remove(control, failed), 'failure')} deleted"
+    repair = GiveUp(_calls_of(control, target, repeated=True))
+    return repairs.report(control, repair, target.name, "failure", "deleted")
 
 
 def _delete_preview(control: Control, target: Target) -> list[Line]:
-    _, exception = _socket_and_exception(target)
-    failed = _calls_of(control, target, repeated=True) if exception else []
-    return _message_lines(failed)
+    if not _has_records(target):
+        return []
+    listed = _calls_of(control, target, repeated=True)
+    return repairs.lines_of(control, GiveUp(listed)) + _message_lines(listed.calls)
 
 
 def _command_line(verb: str, queue_verb: str) -> Callable[[Target, str], str]:
