@@ -74,6 +74,7 @@ class Destination(Struct, frozen=True, kw_only=True):
     socket: SocketName
     track: Track = Track.ALL
     hide_input: bool = False
+    parameters: tuple[str, ...] = ()
     error_plugs: Sequence[Plug] = ()
     collectors: Collectors = NO_COLLECTORS
     is_gather: bool = False
@@ -157,7 +158,7 @@ def outcome(
     tickets = _tickets(unrun, joined)
     is_absence = message.content_type == ABSENT and not joined
     whole = _joined_input(destination, joined) if joined else message
-    given = shown_input(whole, hide_input=destination.hide_input)
+    given = shown_input(whole, hide_input=destination.hide_input, parameters=destination.parameters)
     failure = failure_document(
         SKIPPED if is_absence else unrun.failure, message, destination.socket, "", given
     )

@@ -178,19 +178,14 @@ def test_a_plan_shows_a_change_of_all_processors_once() -> None:
     assert text.count("  as a\n") == 2
 
 
-def test_repeats_and_recorded_inputs_are_reported_until_the_tasks_prevent_them() -> None:
-    description = Description(unrepeated_tasks=["pay"], tasks_with_secrets=["pay"])
-
-    def warnings(keys: dict[str, bool], description: Description, *, is_new: bool) -> list[str]:
+def test_repeats_are_reported_until_the_tasks_prevent_them() -> None:
+    def warnings(keys: dict[str, bool]) -> list[str]:
         spec = network({"celery": {"sockets": {"pay": {"task": "pay", **keys}}}})
-        return list(celery_plans.task_warnings(description, spec, is_new=is_new))
+        return list(celery_plans.task_warnings(Description(unrepeated_tasks=["pay"]), spec))
 
-    repeated, recorded = warnings({}, description, is_new=False)
+    (repeated,) = warnings({})
     assert "runs again after a crash (pay)" in repeated
-    assert "passwords (guessed from the names of parameters, so maybe not all: pay)" in recorded
-    assert warnings({"at_most_once": True, "hide_input": True}, description, is_new=True) == []
-    assert len(warnings({}, Description(), is_new=True)) == 1
-    assert warnings({}, Description(), is_new=False) == []
+    assert warnings({"at_most_once": True}) == []
 
 
 @pytest.mark.slow

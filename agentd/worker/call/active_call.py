@@ -28,7 +28,7 @@ from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.tag_requests import TagRule
 from flowctl.model.calls.tags import TagRow
 from flowctl.model.calls.tickets import ABSENT
-from flowctl.model.calls.values import BYTES, JSON, NULL, Value
+from flowctl.model.calls.values import BYTES, HIDDEN, JSON, NULL, Value
 from flowctl.model.networks.nodes import CANVASES, ProcessorType
 from flowctl.portable.formats.references import ids_in
 
@@ -374,7 +374,14 @@ class ActiveCall(Struct):
     def shown_input(self) -> Value:
         """Return its `whole_input` as records and failures contain it."""
         given = self.whole_input() if self.parts or self.named else self.input
-        return self.route.shown(given) if self.hides_input else given
+        shown = self.route.shown(given)
+        text = self.mask.hide_in_input(shown.body)
+        return shown if text is None else Value(text, HIDDEN)
+
+    def stand_in(self) -> Value | None:
+        """Return what records have in place of its input by its task's rules, if anything."""
+        shown = self.route.shown(self.whole_input() if self.parts else self.input)
+        return shown if shown.content_type == HIDDEN else None
 
     def whole_input(self) -> Value:
         """Return the input as a message that would call the function with it, without a join."""

@@ -1,14 +1,18 @@
-"""Masks a `flowctl.Failure` that a task has raised, and keeps its original for handlers. Pure."""
+"""Masks the secrets in a failure, and keeps its original for handlers. Pure."""
 
+from contextlib import suppress
 from typing import Any
 
 import msgspec
 from msgspec import structs
 
+from agentd.worker.call.input_texts import hidden_texts
 from agentd.worker.call.masking import Mask
 from flowctl.base import decoding
+from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.messages import Failure
-from flowctl.portable.formats.masked_originals import pack
+from flowctl.model.calls.values import MAX_SENT, Value
+from flowctl.portable.formats.masked_originals import pack, unpack
 
 
 def masked_failure(raised: Failure, details: str, mask: Mask, *, has_literal_type: bool) -> Failure:
@@ -36,6 +40,18 @@ def masked_failure(raised: Failure, details: str, mask: Mask, *, has_literal_typ
 
     original["hidden"] = mask.values_in("\n".join((raised.type, raised.message, details)))
     return structs.replace(masked, original=pack(original))
+
+
+def with_original_input(document: Failure, given: Value, stand_in: Value) -> Failure:
+    """Return a failure from which handlers get an input that the record lacks."""
+    if len(given.body) > MAX_SENT // 2:  # the original is in base64
+        return document
+
+    original = unpack(document.original)
+    original["hidden"] = [*original.get("hidden", ()), *hidden_texts([given], stand_in)]
+    with suppress(UnicodeError):
+        original["input"] = as_json(given).decode()
+    return structs.replace(document, original=pack(original))
 
 
 def _decoded(details: str) -> object:

@@ -21,6 +21,7 @@ from msgspec import structs
 
 from agentd.runtime.failures import EXPIRED_WHILE_WAITING
 from agentd.worker.call.collected_sends import NONE_COLLECTED, Collected, reason_for_drop
+from agentd.worker.call.raised_failures import with_original_input
 from agentd.worker.call.retries import is_poll, next_attempt
 from agentd.worker.call.sent_calls import (
     NoTarget,
@@ -56,6 +57,7 @@ from flowctl.model.calls.plug_messages import (
     with_whole_input,
 )
 from flowctl.model.calls.scatters import Scatter, forking_plugs, send_once
+from flowctl.model.calls.secret_parameters import is_secret_name
 from flowctl.model.calls.tickets import ABSENT, Tickets, Unchosen, is_lost, reason_of
 from flowctl.model.calls.values import HIDDEN, NULL, Value, check_size
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
@@ -114,6 +116,8 @@ class CallEnd(msgspec.Struct):
     """The sends that its executor has counted; the frame of a failure does not contain them."""
     retry: Send | None = None
     """The next attempt, if the function has sent it itself."""
+    hidden_input: Value | None = None
+    """The input, if only its secrets keep it out of the record; handlers get it."""
     is_requeued: bool = False
     """The function has returned its message to the queue."""
     entries: Sequence[Entry] = ()
@@ -206,7 +210,16 @@ class CallRoute:
 
     def shown(self, given: Value) -> Value:
         """Return an input as records and failures contain it."""
-        return shown_input(given, hide_input=self.socket.spec.hide_input)
+        if self.processor.spec.type is not ProcessorType.TASK:
+            # An approval or an event takes its result from the record.
+            return shown_input(given, hide_input=True) if self.socket.spec.hide_input else given
+        return shown_input(
+            given, hide_input=self.socket.spec.hide_input, parameters=self._secret_parameters
+        )
+
+    @cached_property
+    def _secret_parameters(self) -> tuple[str, ...]:
+        return tuple(filter(is_secret_name, self.socket.parameters))
 
     def tickets(self, message: Message, joined: tuple[Gather, ...] | None = None) -> Tickets:
         """Return the tickets of a call.
@@ -590,7 +603,10 @@ def _recorded_failure(
     failure = _with_hint(outcome.failure, message, route.socket)
     if given.content_type == HIDDEN and failure.reason == _HIDDEN_MISFIT.type:
         failure = _HIDDEN_MISFIT
-    return failure_document(failure, message, route.socket.name, route.worker, given)
+    document = failure_document(failure, message, route.socket.name, route.worker, given)
+    if outcome.hidden_input:
+        return with_original_input(document, outcome.hidden_input, given)
+    return document
 
 
 def _route_failure(

@@ -28,7 +28,7 @@ from flowctl.model.calls.dropped_sends import DROPPED_SENDS
 from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure, Outgoing
-from flowctl.model.calls.values import NULL, Value, check_size
+from flowctl.model.calls.values import HIDDEN, NULL, Value, check_size
 from flowctl.model.cluster.fleet import QueueWait
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import CallStatus
@@ -55,7 +55,7 @@ def commit_of(call: ActiveCall, outcome: CallEnd) -> Commit:
     outcome.version = call.version
     outcome.collected = call.collected
     # A call may also fail while its outcome is routed.
-    outcome.input = given = call.shown_input()
+    given = _note_input(call, outcome)
 
     application = application_of_call(call)
     application.prepare_outcome(call, outcome)
@@ -87,6 +87,14 @@ def commit_of(call: ActiveCall, outcome: CallEnd) -> Commit:
     # A failed call with outputs would count as handled by an error plug.
     finished.may_have_sent = bool(call.has_sent_early or may_have_run) and not finished.call.failure
     return commit
+
+
+def _note_input(call: ActiveCall, outcome: CallEnd) -> Value:
+    """Give an outcome the input of its call; return that as records contain it."""
+    outcome.input = given = call.shown_input()
+    if given.content_type == HIDDEN and not call.hides_input:
+        outcome.hidden_input = call.whole_input()
+    return given
 
 
 def _is_expired_repeat(call: ActiveCall, failure: Failure) -> bool:

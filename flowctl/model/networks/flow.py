@@ -669,6 +669,11 @@ class Socket(Record, frozen=True, kw_only=True):
         """The text from which the IDs of its calls with keys are derived."""
         return self.key_scope or self.queue
 
+    @property
+    def parameters(self) -> tuple[str, ...]:
+        """The names of the parameters of its function, once a worker has reported them."""
+        return tuple(argument.name for argument in self.task.arguments) if self.task else ()
+
     def default_priority(self, inbound: Plug | None) -> str:
         """Return the priority of messages that have none, in its queue or that of a plug to it."""
         return (inbound.spec.priority if inbound else "") or self.spec.priority

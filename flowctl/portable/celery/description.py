@@ -19,12 +19,10 @@ from flowctl.portable.celery.names import OTHER_TASKS, name_of
 from flowctl.portable.celery.other_brokers import overriding_url
 from flowctl.portable.celery.support import Harmless
 from flowctl.portable.django_settings import django_settings
-from flowctl.portable.formats.function_signatures import signature_of
 
 _SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600}
 _DAY = 86400
 _QUEUE_SETTING = re.compile(r".*CELERY.*_QUEUE(?:_NAME)?")
-_SECRET = re.compile(r"(?i)(?:passw(?:or)?d|secret|token|api_?key|credentials?)$")
 _BROADCAST = "bcast."
 """The start of the names that kombu invents for broadcast queues, different ones in each process.
 """
@@ -72,7 +70,6 @@ def describe(target: str) -> dict[str, Any]:
         "processors": layout.processors,
         "entries": entries,
         "unrepeated_tasks": [task.name for task in tasks if not task.acks_late],
-        "tasks_with_secrets": [task.name for task in tasks if _may_get_secrets(task)],
         "chooses_queues": bool(code.queues or code.unknown_queues or _has_router(app)),
         "result_seconds": _result_seconds(app),
         "module_files": code.module_files,
@@ -140,13 +137,6 @@ def _add_tasks(layout: Layout, routed: dict[Any, str]) -> list[str]:
             )
 
     return warnings
-
-
-def _may_get_secrets(task: Any) -> bool:
-    try:
-        return any(map(_SECRET.search, signature_of(task.run).parameters))
-    except (TypeError, ValueError):
-        return False
 
 
 def django_queues() -> list[str]:

@@ -29,7 +29,7 @@ def pack(original: dict[str, Any]) -> str:
     """Return the value of the member, which is not readable where a message is shown as it is.
 
     `original` has the `hidden` secrets, and the fields that masking has changed: `type`, `details`,
-    and `message` as a pair of the masked and the raised text.
+    `input` as a JSON text, and `message` as a pair of the masked and the raised text.
     """
     return base64.b64encode(json.dumps(original).encode()).decode()
 
@@ -51,17 +51,19 @@ def without_originals(body: bytes) -> bytes:
 def hidden_values(body: bytes) -> list[str]:
     """Return the secrets that `with_originals` puts back into a JSON text."""
     members = (json.loads(b"{%b}" % member) for member in re.findall(_MEMBER, body))
-    lists = (_unpack(member[ORIGINAL]).get("hidden") for member in members)
+    lists = (unpack(member[ORIGINAL]).get("hidden") for member in members)
     return [str(value) for values in lists if isinstance(values, list) for value in values]
 
 
 def _restored(failure: dict[str, Any]) -> dict[str, Any]:
-    original = _unpack(failure.get(ORIGINAL))
+    original = unpack(failure.get(ORIGINAL))
     if not original:
         return failure
 
     del failure[ORIGINAL]
     failure.update({name: original[name] for name in ("type", "details") if name in original})
+    with suppress(LookupError, TypeError, ValueError):
+        failure["input"] = json.loads(original["input"])
 
     # flowctl may have added to the message, such as the position of a failed step.
     with suppress(LookupError, TypeError, ValueError, AttributeError):
@@ -70,7 +72,7 @@ def _restored(failure: dict[str, Any]) -> dict[str, Any]:
     return failure
 
 
-def _unpack(packed: object) -> dict[str, Any]:
+def unpack(packed: object) -> dict[str, Any]:
     """Return what `pack` was given; nothing for other data, which any sender can write."""
     try:
         original = json.loads(base64.b64decode(packed)) if isinstance(packed, str) else None

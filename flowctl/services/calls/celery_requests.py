@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from flowctl.base import decoding
 from flowctl.errors import Denied
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.hidden_inputs import USUAL_STAND_IN, is_hidden_by_sender
+from flowctl.model.calls.hidden_inputs import USUAL_STAND_IN, shown_input
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.fleet import Deployment
@@ -102,7 +102,9 @@ def _request(node: Node, call_id: str, socket: Socket | None, value: Value | Non
     task = entry.get("task") or (socket.spec.task if socket else "")
     queue = (socket and socket.spec.celery_queue) or node.deployment.processor
 
-    is_hidden = socket is None or socket.spec.hide_input or (value and is_hidden_by_sender(value))
+    is_hidden = socket is None or socket.spec.hide_input
+    if socket and value:
+        is_hidden |= shown_input(value, hide_input=False, parameters=socket.parameters) is not value
     if is_hidden or args is None:
         args = kwargs = USUAL_STAND_IN
     elif node.arguments.get("safe") or "body" in entry:  # only executors decode other formats

@@ -14,10 +14,8 @@ def shown(control: Control, queue: QueueName, messages: Sequence[Message]) -> li
     waited_in = trashed_queue(queue)
     is_unroutable = waited_in == unroutable_queue(network_of(waited_in))
     origins = [(is_unroutable and message.origin) or waited_in for message in messages]
-    hides_input = {
-        origin: unrun_calls.destination_of(control, origin).hide_input for origin in set(origins)
-    }
+    targets = {origin: unrun_calls.destination_of(control, origin) for origin in set(origins)}
     return [
-        shown_message(message, hide_input=hides_input[origin])
-        for message, origin in zip(messages, origins, strict=True)
+        shown_message(message, hide_input=target.hide_input, parameters=target.parameters)
+        for message, target in zip(messages, map(targets.__getitem__, origins), strict=True)
     ]

@@ -379,6 +379,7 @@ class _Destinations:
             socket=name,
             track=self._tracks.get(processor_of(name), Track.ALL),
             hide_input=self._hides_input(name),
+            parameters=socket.parameters if socket else (),
             error_plugs=[
                 plug for plug in (*outbound, *outbound_links) if plug.spec.kind is PlugKind.ERROR
             ],

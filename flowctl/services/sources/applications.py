@@ -171,11 +171,10 @@ class Discovery:
 
     def task_warnings(self, spec: NetworkSpec) -> list[str]:
         """Return what changes for the Celery tasks of a network, given the keys of its sockets."""
-        is_new = not (self._celery and self._applied and self._applied(spec.name))
         return [
             printable(warning)
             for description in self._celery
-            for warning in celery_plans.task_warnings(description, spec, is_new=is_new)
+            for warning in celery_plans.task_warnings(description, spec)
         ]
 
     def _application(

@@ -10,25 +10,15 @@ from flowctl.portable.celery.names import BEAT_PROCESSOR, OTHER_TASKS, name_of
 from flowctl.services.sources.probes import Description
 
 
-def task_warnings(description: Description, spec: NetworkSpec, *, is_new: bool) -> Iterator[str]:
-    """Yield the two changes for all tasks, as far as their sockets do not prevent them."""
+def task_warnings(description: Description, spec: NetworkSpec) -> Iterator[str]:
+    """Yield what changes for all tasks, as far as their sockets do not prevent it."""
     sockets = [socket for processor in spec.processors for socket in processor.sockets]
     once = {socket.task for socket in sockets if socket.at_most_once}
-    hidden = {socket.task for socket in sockets if socket.hide_input}
 
     if repeated := [task for task in description.unrepeated_tasks if task not in once]:
         yield (
             f"unlike in Celery, a task runs again after a crash ({first_of(repeated)}): "
             "set at_most_once=True where that does harm, and acks_late=True elsewhere"
-        )
-
-    exposed = [task for task in description.tasks_with_secrets if task not in hidden]
-    if exposed or (is_new and not hidden):
-        guess = f"guessed from the names of parameters, so maybe not all: {first_of(exposed)}"
-        examples = f" ({guess})" if exposed else ""
-        yield (
-            f"arguments are recorded and shown, also passwords{examples}: "
-            "set hide_input=True for tasks that get secrets"
         )
 
 

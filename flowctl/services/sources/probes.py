@@ -54,7 +54,6 @@ class Description(Struct, frozen=True, kw_only=True):
     entries: list[BeatEntry] = []
     unrepeated_tasks: list[str] = []
     """The tasks that Celery would not start again after a crash."""
-    tasks_with_secrets: list[str] = []
     """The tasks that have a parameter such as `password`."""
     chooses_queues: bool = False
     """Whether a send names its queue, or a router depends on the arguments."""

@@ -16,6 +16,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.hidden_inputs import USUAL_STAND_IN
 from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.values import HIDDEN
 from flowctl.model.states import TERMINAL
 from flowctl.portable.celery.entries import CHORD_TASK, FAILURE_TASK
 from flowctl.portable.celery.hidden_arguments import STAND_IN
@@ -80,7 +81,8 @@ def _own_call(
     route = call.route
     at = sender.finished_at or call.received_at
     entry = {"task": task}
-    if call.hides_input and task == FAILURE_TASK:  # its arguments contain that input
+    # The arguments of this task contain that input.
+    if task == FAILURE_TASK and call.shown_input().content_type == HIDDEN:
         entry[STAND_IN] = USUAL_STAND_IN
     body = msgspec.json.encode({CELERY: entry, **arguments}).decode(errors="replace")
     send = Send(socket, "", 0.0, body, task_id=f"{sender.id}/{at}/{arguments.get('chord')}")

@@ -1,0 +1,72 @@
+"""Finds the arguments whose parameter has a name such as `password` or `api_token`. Pure."""
+
+import re
+from collections.abc import Sequence
+from functools import lru_cache
+
+import msgspec
+
+from flowctl.base import decoding
+from flowctl.model.calls.values import ARGUMENTS, JSON, Value
+
+_SECRET = re.compile(
+    r"(?:passw(?:or)?d|passphrase|secret|token|credential|(?:api|access|private|secret)_?key)s?"
+    r"\d?(?:_?(?:confirm(?:ation)?|repeat|again))?$",
+    re.IGNORECASE,
+)
+_ORDINARY = re.compile(
+    r"(?<!api_)(?<!access_)(?<!auth_)tokens$"
+    r"|(?:page|next|continuation|pagination|sync|resume|idempotency|cursor)_?token$",
+    re.IGNORECASE,
+)
+"""Tokens that are counted, or that mark a position."""
+_EMPTY = (b"null", b"true", b"false", b'""')
+_MOST_ARGUMENTS = 256
+"""An object with more members is data."""
+_POSITIONAL = "*args"
+"""The arguments of a Celery task whose sender does not know their names."""
+_MEMBERS = dict[str, msgspec.Raw]
+_STAND_IN = msgspec.Raw(b'"(hidden)"')
+
+
+@lru_cache(maxsize=4096)
+def is_secret_name(name: str) -> bool:
+    """Return whether the name of a parameter indicates a secret.
+
+    >>> names = "new_password apiToken password2 max_tokens page_token key"
+    >>> [name for name in names.split() if is_secret_name(name)]
+    ['new_password', 'apiToken', 'password2']
+    """
+    return bool(_SECRET.search(name)) and not _ORDINARY.search(name)
+
+
+def without_secret_arguments(value: Value, parameters: Sequence[str] = ()) -> bytes | None:
+    """Return an input with a stand-in for each secret argument; None if it has none.
+
+    `parameters` are those of the task. If one is secret, arguments without names are all hidden.
+
+    >>> without_secret_arguments(Value(b'{"user": "ann", "password": "hush"}'))
+    b'{"user":"ann","password":"(hidden)"}'
+    >>> [without_secret_arguments(Value(b'"hush"'), [name]) for name in ("password", "user")]
+    [b'(hidden)', None]
+    """
+    members = _object_in(value)
+    lacks_names = members is None or _POSITIONAL in members
+    if lacks_names and any(map(is_secret_name, parameters)) and value.body not in _EMPTY:
+        return b"(hidden)"
+    if not members or len(members) > _MOST_ARGUMENTS or not any(map(is_secret_name, members)):
+        return None
+
+    secret = [
+        name for name in filter(is_secret_name, members) if bytes(members[name]) not in _EMPTY
+    ]
+    return msgspec.json.encode(members | dict.fromkeys(secret, _STAND_IN)) if secret else None
+
+
+def _object_in(value: Value) -> dict[str, msgspec.Raw] | None:
+    if value.content_type not in (JSON, ARGUMENTS) or value.body[:1] not in b"{ \n":
+        return None
+    try:
+        return decoding.decode(value.body, _MEMBERS)
+    except msgspec.DecodeError, RecursionError, UnicodeError:
+        return None
