@@ -29,7 +29,7 @@ from flowctl.model.addresses import Address, address_of, split_address
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.field_paths import canonical
-from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.messages import UNKNOWN_SENDER, Payload, SendOptions
 from flowctl.model.calls.tags import selector
 from flowctl.model.calls.values import NULL, unmarked_value
 from flowctl.model.cluster.access import Right, Role, Token
@@ -392,6 +392,8 @@ def _check_record(control: Control, token: Token, call: Call) -> None:
     That includes a call of a deleted network with the same name.
     """
     _check_call(control, token, Right.READ, call)
+    if token.sockets and call.sender not in (token.author, UNKNOWN_SENDER):
+        raise NotFound("call", call.id, remedy="a caller reads only the calls that it has sent")
     if token.networks:
         calls.find(control.limit_to(token), call.id)
 
@@ -415,6 +417,7 @@ def _options(request: Request, token: Token) -> SendOptions:
         key=key,
         traceparent=headers.get("traceparent", "")[:_TRACEPARENT],
         restart_failed=restart_failed == "true",
+        sender=token.author if token.sockets else "",
     )
 
     tags = request.query_params.getlist("tag")

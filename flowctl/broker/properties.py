@@ -57,6 +57,7 @@ _AS_JSON = tuple(header for header, kind in _TYPES.items() if kind not in (str, 
 _STORED = {
     PREFIX + "parent": MAX_SHORT,
     PREFIX + "replays": MAX_SHORT,
+    PREFIX + "sender": MAX_SHORT,
     PREFIX + "plug": MAX_NAME,
     PREFIX + "argument": MAX_NAME,
     PREFIX + "canvas": MAX_NAME,

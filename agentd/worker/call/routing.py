@@ -56,6 +56,7 @@ from flowctl.model.calls.plug_messages import (
     over_plug,
     with_whole_input,
 )
+from flowctl.model.calls.quoted_values import without_values
 from flowctl.model.calls.scatters import Scatter, forking_plugs, send_once
 from flowctl.model.calls.secret_parameters import is_secret_name
 from flowctl.model.calls.tickets import ABSENT, Tickets, Unchosen, is_lost, reason_of
@@ -791,7 +792,7 @@ def call_event(call: Call, action: str, note: str, at: datetime) -> Event:
 
 
 def _summary(failure: Failure | None) -> str:
-    return f"{failure.type}: {failure.message}" if failure else ""
+    return f"{failure.type}: {without_values(failure)}" if failure else ""
 
 
 def _with_hint(failure: Failure, message: Message, socket: Socket) -> Failure:

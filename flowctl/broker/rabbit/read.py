@@ -2,15 +2,19 @@
 
 from typing import Any
 
+from msgspec import structs
 from pika import BasicProperties
 
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.properties import from_properties, republish_headers, salvage
 from flowctl.broker.rabbit.amqp.codec import Delivered
-from flowctl.broker.rabbit.arguments import death_of
+from flowctl.broker.rabbit.arguments import death_of, socket_exchange
 from flowctl.errors import Malformed
 from flowctl.model.addresses import QueueName
-from flowctl.model.calls.messages import Message
+from flowctl.model.calls.messages import UNKNOWN_SENDER, Message
+
+_OF_CALLER = socket_exchange(QueueName("")).encode()
+"""The beginning of the exchanges to which only callers publish."""
 
 
 def parse_delivery(
@@ -27,6 +31,9 @@ def parse_delivery(
         message = from_properties(properties, body)
     except Malformed as error:
         return Broken(tag=tag, queue=queue, body=body, reason=str(error))
+
+    if _OF_CALLER in delivered.place and not message.sender:  # a client of an earlier release
+        message = structs.replace(message, sender=UNKNOWN_SENDER)
 
     return Delivery(
         tag=tag,

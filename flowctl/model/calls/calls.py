@@ -63,6 +63,8 @@ class Call(Struct, frozen=True):
     """
     canvas: Annotated[str, Trait.FROM_MESSAGE] = ""
     """For a step, and for a pattern in a caught part: its position, as `Pointer.text`."""
+    sender: Annotated[str, Trait.FROM_MESSAGE] = ""
+    """The account or token of the role `caller` that has sent its run."""
 
     @property
     def is_unrun(self) -> bool:

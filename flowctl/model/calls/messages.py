@@ -183,6 +183,10 @@ class Due(Struct, frozen=True):
 NOT_DUE = Due()
 
 
+UNKNOWN_SENDER = "?"
+"""The `sender` of what an earlier release has sent or recorded; all callers of its task read it."""
+
+
 class RunAttributes(Struct, frozen=True, kw_only=True):
     """The fields of `Message` that a sender sets and all later messages of the run inherit."""
 
@@ -192,6 +196,7 @@ class RunAttributes(Struct, frozen=True, kw_only=True):
     priority: str = ""
     cleans_up: bool = False
     retried: bool = False
+    sender: str = ""
 
 
 class SendOptions(RunAttributes, frozen=True, kw_only=True):
@@ -330,6 +335,8 @@ class Message(Value, frozen=True, kw_only=True):
     """
     retried: bool = False
     """It is the retry of a failed call by a user, or follows from one. A canary gets it."""
+    sender: str = ""
+    """The account or token of the role `caller` that has sent its run, and may read it."""
     expires: datetime | None = None
     """The time after which its call must not start."""
     scheduled: bool = False

@@ -12,6 +12,8 @@ from concurrent.futures import Future
 from contextlib import suppress
 from itertools import islice
 
+from msgspec import structs
+
 from flowctl.base.clock import time_left, until_deadline, within
 from flowctl.base.system.backoff import Backoff
 from flowctl.base.system.polling import poll
@@ -76,10 +78,21 @@ def publish(
     """
     with sending(control, len(made)):
         try:
-            _publish_with_tags(control, socket, made, delay, meanwhile, may_be_offered)
+            _publish_with_tags(
+                control, socket, _with_sender(control, made), delay, meanwhile, may_be_offered
+            )
         except FlowError as error:
             error.note_send([message.id for message in made])
             raise
+
+
+def _with_sender(control: Control, made: Sequence[Message]) -> Sequence[Message]:
+    """Return the messages of a caller with its name, by which it may read their records."""
+    with suppress(Unavailable):  # a sender may reach only the broker
+        account = control.store.accounts.cached
+        if account and account.role is Role.CALLER:
+            return [structs.replace(message, sender=account.name) for message in made]
+    return made
 
 
 def check(control: Control, socket: Socket, messages: Sequence[Message]) -> None:

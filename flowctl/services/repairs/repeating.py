@@ -157,7 +157,11 @@ def new_message(
     With `once`, the message has a key. A handler stays a handler, to pass on its failure.
     """
     options = SendOptions(
-        run_id=run_id, replays=old.id, key=old.id if once else "", key_suffices=once
+        run_id=run_id,
+        replays=old.id,
+        key=old.id if once else "",
+        key_suffices=once,
+        sender=old.sender if run_id else "",
     ).with_due(due)
     call_id = repeat_id(old.id) if once else CallId(new_id())
     message = Message.first(call_id, value, options, sent_at=control.clock.now())

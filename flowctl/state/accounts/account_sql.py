@@ -21,11 +21,12 @@ import msgspec
 
 from flowctl.errors import Refused
 from flowctl.model.calls.call_events import BY_USER
+from flowctl.model.calls.quoted_values import QUOTING_TYPES
 from flowctl.model.cluster.access import DAEMONS, LIMITED, RIGHTS, Role
 from flowctl.model.cluster.rollouts import CODE_FIELDS
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 from flowctl.state.accounts.account_rules import RULES, payloads_of
-from flowctl.state.db.account_conditions import NOT_OF_DELETED
+from flowctl.state.db.account_conditions import IS_SENT_BY_CALLER, NOT_OF_DELETED
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import PROJECT_PATH
 from flowctl.state.db.traffic_tables import CALL_IS_UNRUN
@@ -182,6 +183,8 @@ def _fill_template(text: str, schema: str) -> str:
         "@mark": ROLE_MARK,
         "@tables": ",".join(RULES),
         "@not_of_deleted": NOT_OF_DELETED,
+        "@quoting": QUOTING_TYPES,
+        "@sent": IS_SENT_BY_CALLER,
         "@unrun": CALL_IS_UNRUN,
         "@rights": {
             role: sorted(rights | ({role} & (DAEMONS | LIMITED | {Role.APPLICATION})))

@@ -16,6 +16,7 @@ from flowctl.base.text.approval_links import hide_links
 from flowctl.model.addresses import processor_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.quoted_values import without_values
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.db.bulk_sql import Row, chunks, insert_new, upsert
 from flowctl.state.db.database import Database
@@ -139,7 +140,7 @@ def write_calls(database: Database, calls: Iterable[Call], rule: str = PROGRESS)
 def error_of(failure: Failure) -> str:
     """Return a failure as the column `error` has it, before it is shortened."""
     kind = failure.reason or f"{failure.type} (raised)"  # queries know a reason by its prefix
-    text = f"{kind}: {failure.message}"
+    text = f"{kind}: {without_values(failure)}"
     if failure.is_expected:
         return f"{EXPECTED_MARK} {text}"
     return f"{STEP_MARK} {text}" if failure.is_of_step else text

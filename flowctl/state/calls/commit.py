@@ -25,6 +25,7 @@ from flowctl.model.calls.commits import Committed, Finished, Known
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.pointers import read_pointer
+from flowctl.model.calls.quoted_values import without_values
 from flowctl.model.calls.separate_runs import started_events
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
@@ -421,7 +422,7 @@ def _attempt(outcome: Finished, row: Row, find_canvas: canvas_links.FindCanvas) 
         call.duration or 0.0,
         call.outputs,
         call.size,
-        f"{call.failure.type}: {call.failure.message}"[:500] if call.failure else "",
+        f"{call.failure.type}: {without_values(call.failure)}"[:500] if call.failure else "",
         outcome.is_reported,
         outcome.traceparent,
         outcome.input_size,

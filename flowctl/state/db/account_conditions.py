@@ -36,12 +36,17 @@ IS_OWN_RECORD = (
     f" AND {NOT_OF_DELETED}"
 )
 """The condition that a call, event or tag belongs to the networks of a limited account."""
+IS_SENT_BY_CALLER = (
+    "(call.sender IN (session_user::text, '?') OR call.run_id IN (SELECT flowctl_shared_runs()))"
+)
+"""The condition that the caller has sent the run of a call, or that its sender is unknown."""
 IS_OWN_CALL = (
+    f"{IS_SENT_BY_CALLER} AND "
     "CASE WHEN (SELECT flowctl_has_renamings()) THEN flowctl_was_own_socket(network || '.' || "
     "socket, at)"
     " ELSE network || '/' || socket = ANY ((SELECT flowctl_sockets())::text[]) END"
 )
-"""The condition that a call is one of the sockets of a caller."""
+"""The condition that a caller has sent a call, and may call its socket."""
 
 
 def if_limited(condition: str) -> str:

@@ -38,6 +38,17 @@ BEGIN
                 AND NOT flowctl_was_own_socket(network || '.' || socket, at)
         ) THEN string_to_array(sent.input, ' ') END;
 
+        -- A caller that repeats the key and the input of another sender may read that run.
+        INSERT INTO task_entry (network, id, state, content_type, body, number, at)
+        SELECT wanted, 'sent-' || session_user || '/' || sent.id, '', '', '', 0, due FROM task_entry
+        WHERE flowctl_sockets() IS NOT NULL AND content_type <> session_user::text
+            AND network = wanted COLLATE "C" AND id = ('key-' || sent.id) COLLATE "C"
+            AND EXISTS (
+                SELECT 1 FROM unnest(string_to_array(body, ' ')) AS part
+                WHERE part = ANY (known) AND NOT starts_with(part, '~')
+            )
+        ON CONFLICT DO NOTHING;
+
         RETURN QUERY UPDATE task_entry SET number = 1
         WHERE network = wanted COLLATE "C" AND id = ('key-' || sent.id) COLLATE "C"
         RETURNING sent.id, (

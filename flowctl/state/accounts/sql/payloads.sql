@@ -5,8 +5,12 @@
 
 CREATE OR REPLACE FUNCTION flowctl_visible_failure(call_id text) RETURNS text
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-    SELECT CASE WHEN flowctl_hides_payloads()
-        THEN regexp_replace(failure, ',"(input|details)":.*', '}') ELSE failure END
+    SELECT CASE WHEN NOT flowctl_hides_payloads() THEN failure
+        -- The column `error` has such a message without the values that it quotes.
+        WHEN '@quoting'::jsonb ? substring(failure FROM '^[{]"type":"(\w+)"') THEN regexp_replace(
+            regexp_replace(failure, ',"(input|details)":.*', '}'), '"message":"([^"\\]|\\.)*"',
+            '"message":' || replace(to_json(substr(error, strpos(error, ': ') + 2))::text, '\', '\\'))
+        ELSE regexp_replace(failure, ',"(input|details)":.*', '}') END
     FROM call WHERE id = call_id COLLATE "C" AND failure IS NOT NULL AND NOT flowctl_is_of_deleted(id)
         AND COALESCE(rtrim(flowctl_present_name(network || '.', at), '.') LIKE ANY (flowctl_networks()), TRUE)
 $$;

@@ -23,7 +23,7 @@ DROP FUNCTION IF EXISTS flowctl_check_host, flowctl_hosts, flowctl_is_free_host,
     flowctl_keep_outcome, flowctl_release_hosts CASCADE;
 
 DROP FUNCTION IF EXISTS flowctl_present_name, flowctl_periods, flowctl_has_renamings,
-    flowctl_was_own_socket, flowctl_deleted_periods, flowctl_is_of_deleted CASCADE;
+    flowctl_shared_runs, flowctl_was_own_socket, flowctl_deleted_periods, flowctl_is_of_deleted CASCADE;
 
 DROP FUNCTION IF EXISTS flowctl_set_password, flowctl_drop, flowctl_revoke, flowctl_is_account_role,
     flowctl_set_up_role, flowctl_check_can_change, flowctl_missing_grant, flowctl_can_change_role,

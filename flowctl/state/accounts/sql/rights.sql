@@ -40,7 +40,19 @@ BEGIN
 END
 $$;
 
--- Whether a socket of the present caller has returned or yielded a stored value.
+-- The runs that others began, and that the present caller has sent again with their key and input.
+CREATE OR REPLACE FUNCTION flowctl_shared_runs() RETURNS SETOF text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+DECLARE
+    prefix text := 'sent-' || session_user || '/';
+BEGIN
+    RETURN QUERY SELECT substr(entry.id, length(prefix) + 1)::text COLLATE "default"
+    FROM network JOIN task_entry AS entry ON entry.network = network.name
+    WHERE entry.id > prefix COLLATE "C" AND entry.id < (prefix || 'g') COLLATE "C";
+END
+$$;
+
+-- Whether a call of the present caller has returned or yielded a stored value.
 CREATE OR REPLACE FUNCTION flowctl_was_returned(value_id text) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 BEGIN
@@ -50,7 +62,7 @@ BEGIN
         ) AS returned JOIN call ON call.id = call_id
         WHERE position('"$flowctl"' IN body) > 0 \
             AND position(convert_to(value_id, 'UTF8') IN body) > 0
-            AND flowctl_was_own_socket(call.network || '.' || call.socket, call.at)
+            AND flowctl_was_own_socket(call.network || '.' || call.socket, call.at) AND @sent
     );
 END
 $$;
