@@ -480,6 +480,11 @@ def test_single_rights_are_granted_and_revoked(cluster: Cluster, tmp_path: Path)
     person.ok("call", "shop/price.echo", "1")
     assert person(*describe, "other").code == DENIED
 
+    refused = cluster.invoke(
+        "user", "update", "special", "--grant", "develop", "--revoke", "operate"
+    )
+    assert '"develop" needs "operate"' in refused.stderr
+
 
 def test_failed_creation_leaves_no_partial_account(
     cluster: Cluster, shared_rabbit: RabbitServer, shared_postgres: PostgresServer

@@ -210,13 +210,19 @@ def test_a_caller_reaches_only_its_sockets(shop: Stage) -> None:
         assert len(own.stdout) > 8_000_000, own.stderr
         assert run("call", "price.total", "2", "--key", "a") == "8"
         assert run("result", run("send", "price.total", "3", "--delay", "1s"), "--wait") == "12"
-        for words in (("call", "price.receipt", "1"), ("result", other)):
+        (foreign,) = shop.send("price.total", [5])
+        assert shop.values([foreign]) == [20]
+        shop.command("call", "price.total", "6", "--key", "shared")
+        assert run("result", run("send", "price.total", "6", "--key", "shared"), "--wait") == "24"
+        for words in (("call", "price.receipt", "1"), ("result", other), ("result", foreign)):
             assert run(*words).startswith(f"{NOT_FOUND}: "), words
         assert "cannot set a priority" in run("send", "price.total", "1", "--priority", "high")
         assert run("stop", "price").startswith(f"{DENIED}: ")
         with closing(psycopg2.connect(urls["state"])) as database, database.cursor() as cursor:
             cursor.execute("SELECT DISTINCT socket FROM result LEFT JOIN call ON id = call_id")
             assert cursor.fetchall() == [("price.total",)]
+            cursor.execute("SELECT input FROM call WHERE length(input) = 1 ORDER BY input")
+            assert cursor.fetchall() == [("2",), ("3",), ("6",)]
             cursor.execute("SELECT count(DISTINCT value_id) FROM value_chunk")
             assert cursor.fetchall() == [(2,)]  # its input and its result
         with pika.BlockingConnection(pika.URLParameters(urls["broker"].partition("?")[0])) as link:

@@ -5,11 +5,14 @@ from collections.abc import Iterator
 import pytest
 from msgspec import structs
 
+from flowctl.model.calls.messages import UNKNOWN_SENDER, Failure
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.stored_values import StoredValue
+from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.run_summaries import Parts
 from flowctl.state.accounts.account_rules import RULES
+from tests.acceptance.payload_markers import readable_columns
 from tests.servers.postgres import PostgresServer
 from tests.support import stores
 from tests.support.accounts import OWNER, Team
@@ -81,11 +84,11 @@ def test_a_caller_sees_the_end_of_a_failed_chain_but_not_that_of_a_hidden_output
     recorder = team.owner.traffic.recorder
     chain = pipeline(step(), step(), step())
     launch = launch_commit(chain, 5, "chain", run_id="chain", is_composition=True)
-    launch.call = structs.replace(launch.call, socket="parse.rows")
+    launch.call = structs.replace(launch.call, socket="parse.rows", sender="till")
     (first,) = recorder.commit([launch]).next_steps["chain"]
     recorder.commit([failure_commit(first)])
     output = stores.outgoing("hidden", run_id="plugged", parent="plugged")
-    recorder.commit([stores.finished_commit("plugged", output, run_id="plugged")])
+    recorder.commit([stores.finished_commit("plugged", output, run_id="plugged", sender="till")])
     with team.store("till") as store:
         states = store.traffic.runs.states(["chain", "plugged"])
     assert states["chain"].status is RunStatus.FAILED
@@ -94,15 +97,44 @@ def test_a_caller_sees_the_end_of_a_failed_chain_but_not_that_of_a_hidden_output
 
 def test_a_caller_sees_the_parts_of_its_own_runs(team: Team) -> None:
     recorder = team.owner.traffic.recorder
-    for run_id, name in (("own", "parse.rows"), ("foreign", "store.save")):
+    runs = (
+        ("own", "parse.rows", "till"),
+        ("foreign", "store.save", "till"),
+        ("bob", "parse.rows", ""),
+    )
+    for run_id, name, sender in runs:
         launch = launch_commit(parallel(step(), step()), 5, run_id, run_id=run_id)
-        launch.call = structs.replace(launch.call, socket=name)
+        launch.call = structs.replace(launch.call, socket=name, sender=sender)
         first, _ = recorder.commit([launch]).next_steps[run_id]
         recorder.commit([success_commit(first)])
     with team.store("till") as store:
         assert store.traffic.runs.state("own").status is RunStatus.RUNNING
         assert store.traffic.parts.of_run("own") == {"a.mark": Parts(1, 2)}
-        assert store.traffic.parts.of_run("foreign") == {}
+        assert store.traffic.parts.of_run("foreign") == store.traffic.parts.of_run("bob") == {}
+
+
+def test_a_caller_reads_only_its_own_calls_and_those_of_earlier_releases(team: Team) -> None:
+    senders = {"by-till": "till", "by-owner": "", "by-kiosk": "kiosk", "by-old": UNKNOWN_SENDER}
+    commits = [stores.finished_commit(id_, sender=sender) for id_, sender in senders.items()]
+    team.owner.traffic.recorder.commit(commits)
+
+    for table, column in (("call", "id"), ("result", "call_id")):
+        query = f"SELECT {column} FROM {table} WHERE starts_with({column}, 'by-') ORDER BY 1"
+        assert team.sql("till", query) == [("by-old",), ("by-till",)]
+
+
+@pytest.mark.parametrize("message", ["iban: expected int, got str 'DE4711'", '"DE4711" is \\ odd'])
+def test_no_error_of_flowctl_quotes_a_hidden_payload(team: Team, message: str) -> None:
+    failure = Failure(type="schema", message=message)
+    id_ = f"misfit-{len(message)}"
+    commit = stores.finished_commit(id_, status=CallStatus.FAILED, failure=failure)
+    team.owner.traffic.recorder.commit([commit])
+    team.add("blind", hides_payloads=True)
+
+    with team.store("blind") as store:
+        assert store.traffic.calls.get(id_).failure.message.endswith("...")
+    assert "DE4711" not in str(readable_columns(team.url("blind")))
+    assert team.owner.traffic.calls.get(id_).failure.message == message
 
 
 def test_a_caller_sees_only_its_sockets_also_after_a_renaming(team: Team) -> None:

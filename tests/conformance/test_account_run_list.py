@@ -27,7 +27,7 @@ def test_limited_accounts_list_their_runs(shared_postgres: PostgresServer, tmp_p
         stores.apply(team.owner, stores.shop())
         failure = Failure(type="KeyError", message="mug")
         failed = stores.finished_commit(
-            "bad", run_id="bad", status=CallStatus.FAILED, failure=failure
+            "bad", run_id="bad", status=CallStatus.FAILED, failure=failure, sender="runs_caller"
         )
         team.owner.traffic.recorder.commit([failed])
         team.owner.traffic.approvals.arrive([approvals.request("asked")])

@@ -5,6 +5,7 @@ from contextlib import AbstractContextManager, closing
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
 from flowctl.base.config.settings import load
 from flowctl.model.calls.canvas import Step
@@ -36,7 +37,9 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
         made.add("traces_caller", Role.CALLER, networks=("shop",), sockets=("shop/parse.rows",))
         recorder = made.owner.traffic.recorder
         steps = [Step(socket="a.mark", args=f'["{name}"]') for name in NAMES]
-        first, *_ = recorder.commit([returned_commit(parallel(*steps))]).next_steps["task"]
+        returned = returned_commit(parallel(*steps))
+        returned.call = structs.replace(returned.call, sender="traces_caller")
+        first, *_ = recorder.commit([returned]).next_steps["task"]
         finished = success_commit(first)
         finished.given = keep(Value(b'"recorded"'))
         recorder.commit([finished])

@@ -9,6 +9,7 @@ import pytest
 from flowctl.base.config.settings import load
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.messages import UNKNOWN_SENDER
 from flowctl.model.cluster.access import Role
 from flowctl.services.access import tokens
 from flowctl.services.control import Control, open_control
@@ -25,7 +26,9 @@ EARLY, LATE = "e" * 32, "f" * 32
 
 def record(control: Control, call_id: str) -> None:
     now = control.clock.now()
-    commit = stores.finished_commit(call_id, received_at=now, finished_at=now)
+    commit = stores.finished_commit(
+        call_id, received_at=now, finished_at=now, sender=UNKNOWN_SENDER
+    )
     control.store.traffic.recorder.commit([commit])
 
 

@@ -306,7 +306,7 @@ def test_accounts_read_only_the_values_of_their_networks(
             ]
             with pytest.raises(NotFound):
                 read(caller, value)
-            commit = stores.finished_commit("a", socket="store.save")
+            commit = stores.finished_commit("a", socket="store.save", sender="caller")
             commit.result = value
             team.owner.traffic.recorder.commit([commit])
             assert read(caller, value) == CONTENT

@@ -66,6 +66,15 @@ def hosts_of(url: str) -> list[str]:
     return [urlsplit(node).hostname or "" for node in nodes_of(url)]
 
 
+def caller_in(url: str) -> str:
+    """Return the user of a broker's URL if that is a caller, which has exchanges of sockets.
+
+    >>> caller_in("amqp://till:x@mq/?exchange=socket"), caller_in("amqp://ana:x@mq/")
+    ('till', '')
+    """
+    return unquote(urlsplit(nodes_of(url)[0]).username or "") if "exchange=socket" in url else ""
+
+
 def with_hosts(url: str, hosts: str) -> str:
     """Return a URL with another list of hosts and ports."""
     before, _, after = _parts(url)

@@ -47,8 +47,9 @@ def _escaped(secret: str, data: bytes) -> Iterator[str]:
     yield from quoted
 
     # Once more, as in the `repr` of a JSON text, or in a traceback within JSON.
-    yield from (text.replace("\\", "\\\\") for text in quoted)
-    yield from (text.replace("'", "\\'") for text in quoted)
+    doubled = {text.replace("\\", "\\\\") for text in quoted}
+    yield from doubled
+    yield from (text.replace("'", "\\'") for text in quoted | doubled)
     yield from (json.dumps(text, ensure_ascii=False)[1:-1] for text in quoted)
 
     yield from (quote(data), quote(data, safe=""), quote_plus(data))

@@ -15,6 +15,7 @@ from itertools import islice
 from msgspec import structs
 
 from flowctl.base.clock import time_left, until_deadline, within
+from flowctl.base.config.addresses import caller_in
 from flowctl.base.system.backoff import Backoff
 from flowctl.base.system.polling import poll
 from flowctl.broker.properties import encode_all, to_properties
@@ -88,10 +89,9 @@ def publish(
 
 def _with_sender(control: Control, made: Sequence[Message]) -> Sequence[Message]:
     """Return the messages of a caller with its name, by which it may read their records."""
-    with suppress(Unavailable):  # a sender may reach only the broker
-        account = control.store.accounts.cached
-        if account and account.role is Role.CALLER:
-            return [structs.replace(message, sender=account.name) for message in made]
+    # The URL names the account also while the database is unavailable.
+    if name := caller_in(control.settings.broker):
+        return [structs.replace(message, sender=name) for message in made]
     return made
 
 

@@ -10,6 +10,8 @@ from hypothesis import strategies as st
 
 from agentd.worker.call.masking import Mask
 from agentd.worker.call.transcript import Transcript
+from flowctl.services.access.redaction import Redactor
+from tests.acceptance.planted_secrets_app import printed_forms
 
 KEY = "sk_live_51H8"
 PEM = "-----BEGIN KEY-----\nMIIEvQIBADAN\nq2f5Lx0Wz9aB\n-----END KEY-----\n"
@@ -104,3 +106,11 @@ def test_the_password_of_any_url_is_masked(cut: int) -> None:
 
 def test_a_secret_url_is_masked_whole() -> None:
     assert Mask(["amqp://a:bcde@mq/x"]).hide("to amqp://a:bcde@mq/x") == "to ***"
+
+
+@pytest.mark.parametrize("secret", ["sk_live_47110815", 'pä\'ss "wort" <4711>/+\\'])
+def test_logs_and_reports_mask_the_forms_in_which_programs_print(secret: str) -> None:
+    for form in printed_forms(secret):
+        for hide in (Mask([secret]).hide, Redactor([secret]).text):
+            before, mark, after = hide(form).partition("***")
+            assert (mark, len(before) <= 8, len(after) <= 4) == ("***", True, True), form
