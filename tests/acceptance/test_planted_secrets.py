@@ -19,7 +19,7 @@ from tests.support.cluster_fixtures import start_cluster
 PLANTED = {
     name: f"{name}/4711 größe+&"
     for name in ("token", "stored", "dotenv", "argument", "changed", "former", "planned")
-} | {name: f"{name}-4711-planted" for name in ("url", "former-url", "key-file", "env-file")}
+} | {name: f"4711-{name}-{len(name)}-planted" for name in ("url", "former-url", "key-file", "env")}
 URL = f"postgresql://shop:{PLANTED['url']}@db/shop"
 FORMER = {
     "API_TOKEN": PLANTED["former"],
@@ -40,7 +40,7 @@ def project(cluster, tmp_path_factory):
     (folder / "requirements.txt").touch()
     (folder / ".gitignore").write_text("values.json")
     (folder / ".env").write_text(f"STRIPE_KEY='{PLANTED['dotenv']}'")
-    (folder / ".env.production").write_text(f"KEY={PLANTED['env-file']}")
+    (folder / ".env.production").write_text(f"KEY={PLANTED['env']}")
     (folder / "bank.pem").write_text(f"-----BEGIN PRIVATE KEY-----\n{PLANTED['key-file']}")
 
     with pytest.MonkeyPatch.context() as patch:
@@ -170,11 +170,15 @@ def test_no_place_shows_a_secret(cluster, project, former, tmp_path):
         "processor": ["vault/idle", "former/p"],
         "socket": ["vault/tasks.log_in", "former/p.f"],
         "queue": ["vault.idle.later", "vault.tasks.log_in.dead"],
-        "library": ["old", "new"],
         "version": ["former@1", "vault@2"],
         "change": [str(entry["id"]) for entry in cluster.json("history")["items"]],
     }
     places |= payload_markers.try_commands(cluster.env, names)
+    for entry in ("old", "new"):
+        for form in ("table", "json"):
+            places[f"library {entry} {form}"] = cluster.flowctl(
+                "library", "show", entry, "-o", form
+            )
     places |= payload_markers.log_files(cluster.settings.paths.logs)
 
     api = Api(cluster)

@@ -16,6 +16,7 @@ MIN_LENGTH = 4
 """Shorter values cannot be masked: they would match other text everywhere."""
 MIN_PART = 8
 """The same for a line of a value, and for a value in base64 or in hexadecimal digits."""
+_MOST_NESTINGS = 2
 
 
 def forms_of(secret: str) -> set[str]:
@@ -44,13 +45,12 @@ def _escaped(secret: str, data: bytes) -> Iterator[str]:
     """Yield a secret as Python, JSON, URLs, HTML and shells write it."""
     quoted = {repr(secret)[1:-1], ascii(secret)[1:-1], repr(data)[2:-1]}
     quoted |= {json.dumps(secret, ensure_ascii=is_ascii)[1:-1] for is_ascii in (True, False)}
-    yield from quoted
 
-    # Once more, as in the `repr` of a JSON text, or in a traceback within JSON.
-    doubled = {text.replace("\\", "\\\\") for text in quoted}
-    yield from doubled
-    yield from (text.replace("'", "\\'") for text in quoted | doubled)
-    yield from (json.dumps(text, ensure_ascii=False)[1:-1] for text in quoted)
+    # Again and again, as for the `repr` of a JSON text among the arguments of an exception.
+    for _ in range(_MOST_NESTINGS):
+        doubled = {text.replace("\\", "\\\\") for text in quoted}
+        quoted |= doubled | {text.replace(mark, "\\" + mark) for text in doubled for mark in "'\""}
+    yield from quoted
 
     yield from (quote(data), quote(data, safe=""), quote_plus(data))
     yield from (html.escape(secret), secret.replace("'", "'\"'\"'"))

@@ -14,7 +14,6 @@ from flowctl.model.ids import new_id
 from flowctl.services.access import tokens
 from flowctl.services.calls.known_access import KnownAccess
 from tests.apps.scoped_app import PLANS, entry, review, work
-from tests.support.cluster import until
 
 
 @pytest.fixture
@@ -50,7 +49,8 @@ def test_tokens_read_the_summaries_of_their_runs(local_flow: LocalFlow) -> None:
     assert get(own.id, caller)[0] == 404, "another sender's call"
     headers = {"Authorization": f"Bearer {caller}", "Prefer": "respond-async"}
     sent = client.post("/v1/networks/scopes/sockets/tasks.entry", json="reviewed", headers=headers)
-    until(lambda: get(sent.headers["Flowctl-Call"], caller)[1].get("parts") == summary["parts"], "it waits")
+    local_flow.advance("1s")
+    assert get(sent.headers["Flowctl-Call"], caller)[1]["parts"] == summary["parts"]
     assert get(foreign.id, caller)[0] == get(own.id, metrics)[0] == 403
     assert get(new_id(), viewer)[0] == get(own.id[:12], viewer)[0] == 404
     delayed = entry.options(delay="1h").send("reviewed")

@@ -404,3 +404,32 @@ def test_a_login_in_the_upload_is_reported(
 ) -> None:
     warnings = "".join(plan(me, write(project, {name: text})).warnings)
     assert (name in warnings, "hunter" in warnings) == (is_reported, False)
+
+
+@pytest.mark.slow
+def test_a_copy_refuses_the_shell_of_production(
+    me: Control, project: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def plan_copy() -> Plan:
+        recipe = structs.replace(live.recipe, environment="pr-1")
+        return applying.plan(me, [recipe])[0]
+
+    monkeypatch.setenv("STRIPE_KEY", "live-4711")
+    live = apply(me, project, env_file=[{"shell": ["STRIPE_KEY"]}])
+    with pytest.raises(Refused, match="n--pr-1 would get STRIPE_KEY with the values"):
+        plan_copy()
+
+    monkeypatch.setenv("STRIPE_KEY", "sandbox")
+    assert plan_copy().changes.new
+
+
+@pytest.mark.slow
+def test_a_secret_variable_is_stored_once_and_changes_only_its_secret(
+    me: Control, project: Path
+) -> None:
+    apply(me, project, env={"API_TOKEN": "first-4711"})
+    assert plan(me, project, env={"API_TOKEN": "first-4711"}).changes.is_empty
+
+    assert not apply(me, project, env={"API_TOKEN": "second-4711"}).changes.is_empty
+    assert variables_of_tasks(me)["API_TOKEN"] == "second-4711"
+    assert "-4711" not in str(me.store.dump())
