@@ -21,8 +21,8 @@ from agentd.host import cache_use, processes
 from agentd.local.contained import ContainedCode
 from agentd.machine.inputs import BuiltEnvironment
 from agentd.supervisor.cache_keeper import claims_file
-from flowctl.base.config.server_tls import check_broker
 from flowctl.base.config.settings import load
+from flowctl.base.config.tls import check_broker
 from flowctl.base.daemons.hardening import hide, keep_capabilities
 from flowctl.errors import FlowError, Refused
 from flowctl.model.addresses import address_of

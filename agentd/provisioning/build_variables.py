@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from urllib.parse import quote, unquote
 
 from agentd.provisioning.git_urls import passwords
-from flowctl.model.networks.secret import MIN_LENGTH
+from flowctl.base.text.secret_forms import MIN_LENGTH
 from flowctl.recipe.dependencies.unused_settings import INDEX_VARIABLE, is_build_variable
 
 ReadVariables = Callable[[Callable[[str], bool]], tuple[Mapping[str, str], Sequence[str]]]

@@ -5,9 +5,9 @@ from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 
 from flowctl.base import decoding
+from flowctl.base.text.secret_forms import MIN_LENGTH
 from flowctl.model.calls.hidden_inputs import SENDER_OPTIONS
 from flowctl.model.calls.values import Value
-from flowctl.model.networks.secret import MIN_LENGTH
 from flowctl.portable.formats.type_marks import with_unseen_parts
 from flowctl.portable.formats.unset_marks import UNSET_MARK
 

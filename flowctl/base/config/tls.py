@@ -1,17 +1,74 @@
-"""Verification of servers whose certificate authority the user has named.
+"""Requires verified TLS for servers on other hosts, unless their URL declines it."""
 
-Python requires extensions that authorities made with plain `openssl req -x509` lack. Such an
-authority is trusted as other clients do: chain, host name and dates are verified.
-"""
+import ipaddress
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from urllib.parse import parse_qsl
+lazy import ssl
 
-import ssl
-from typing import TYPE_CHECKING
+from flowctl.base.config.addresses import hosts_of
+from flowctl.errors import Misconfigured
 
-lazy from requests.adapters import HTTPAdapter
-lazy from urllib3.util import create_urllib3_context
+UNVERIFIED = frozenset({"verify_none", "none", "cert_none"})
+"""The values with which the URL of a broker declines verification."""
+DATABASE_REMEDY = (
+    "flowctl requires verified TLS from other hosts: add sslrootcert=FILE to the URL for a private "
+    "authority, or sslmode=prefer to do without"
+)
 
-if TYPE_CHECKING:
-    from requests import Session
+
+def is_local(host: str) -> bool:
+    """Return whether a connection to a host, or to a folder with a socket, stays on this machine.
+
+    >>> [is_local(host) for host in ("localhost", "::1", "/run/postgresql", "", "db", "10.0.0.1")]
+    [True, True, True, True, False, False]
+    """
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host.lower() in ("", "localhost") or host.startswith(("/", "@"))
+
+
+def database_options(given: Mapping[str, str]) -> dict[str, str]:
+    """Return the options of libpq that verify a server on another host; none if the user chose.
+
+    >>> database_options({"host": "db", "sslrootcert": "/ca.pem"})
+    {'sslmode': 'verify-full'}
+    >>> database_options({"host": "db", "sslmode": "prefer"}), database_options({"host": "::1"})
+    ({}, {})
+    """
+    if given.keys() & {"sslmode", "service"} or os.environ.keys() & {"PGSSLMODE", "PGSERVICE"}:
+        return {}
+
+    hosts = given.get("hostaddr") or given.get("host") or os.environ.get("PGHOST", "")
+    if all(map(is_local, hosts.split(","))):
+        return {}
+
+    options = {"sslmode": "verify-full"}
+    has_authority = "sslrootcert" in given or "PGSSLROOTCERT" in os.environ
+    if not (has_authority or Path(os.path.expanduser("~/.postgresql/root.crt")).exists()):  # noqa: PTH111
+        # The OpenSSL in the wheel of the driver may not know the folders of this system.
+        options["sslrootcert"] = ssl.get_default_verify_paths().cafile or "system"
+    return options
+
+
+def check_broker(url: str) -> None:
+    """Raise `Misconfigured` if a URL sends its login to another host in plain text, unasked."""
+    if not url.startswith("amqp:"):
+        return
+
+    options = dict(parse_qsl(url.partition("?")[2]))
+    if options.get("verify", options.get("ssl_cert_reqs", "")).lower() in UNVERIFIED:
+        return
+
+    for host in hosts_of(url):
+        if not is_local(host):
+            raise Misconfigured(
+                f"amqp:// would send the password and all messages to {host} without encryption",
+                remedy="begin the URL of the broker with amqps://, "
+                "or add verify=verify_none to its options to do without TLS",
+            )
 
 
 def allow_private_authority(context: ssl.SSLContext) -> None:

@@ -10,9 +10,8 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import pika
 
-from flowctl.base.config.server_tls import UNVERIFIED, check_broker
 from flowctl.base.config.settings import redact
-from flowctl.base.config.tls import allow_private_authority
+from flowctl.base.config.tls import UNVERIFIED, allow_private_authority, check_broker
 from flowctl.errors import Misconfigured
 
 HEARTBEAT = 15

@@ -13,10 +13,10 @@ from msgspec import structs
 
 from flowctl.base import decoding
 from flowctl.model.calls.messages import Message
-from flowctl.model.calls.secret_parameters import without_secret_arguments
 from flowctl.model.calls.values import HIDDEN, Value
 from flowctl.portable.celery.hidden_arguments import STAND_IN
 from flowctl.portable.celery.messages import CELERY
+lazy from flowctl.model.calls.secret_parameters import without_secret_arguments
 
 SENDER_OPTIONS = CELERY
 """The key of an input that has options of its sender instead of an argument."""

@@ -5,7 +5,6 @@ from typing import Annotated
 
 from msgspec import Struct
 
-from flowctl.base.text.secret_forms import MIN_LENGTH as MIN_LENGTH
 from flowctl.model.declarations import RecipeKey
 
 MAX_SIZE = 64 * 1024

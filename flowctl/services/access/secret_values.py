@@ -13,6 +13,7 @@ from msgspec import structs
 
 from flowctl.base.config import encryption
 from flowctl.base.text.formatting import first_of, plural
+from flowctl.base.text.secret_forms import MIN_LENGTH
 from flowctl.errors import Denied, InvalidInput, NotFound, Refused
 from flowctl.model.addresses import Address, address_of
 from flowctl.model.cluster.access import Right
@@ -20,7 +21,6 @@ from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.secret import (
     MAX_SIZE,
-    MIN_LENGTH,
     ListedSecret,
     Secret,
     SecretKey,

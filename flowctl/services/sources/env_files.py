@@ -26,11 +26,12 @@ lazy from dotenv.parser import parse_stream
 
 from flowctl.base.system import ssh_calls
 from flowctl.base.text.formatting import first_of
+from flowctl.base.text.secret_forms import MIN_LENGTH
 from flowctl.errors import InvalidInput, Refused, TooLarge
 from flowctl.model.addresses import address_of
 from flowctl.model.networks.file_variables import hash_of, with_variables
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
-from flowctl.model.networks.secret import MAX_SIZE, MIN_LENGTH, EnvFile, Secret, SecretReference
+from flowctl.model.networks.secret import MAX_SIZE, EnvFile, Secret, SecretReference
 from flowctl.services.control import Control
 lazy from flowctl.base.text import environments, secret_variables, texts
 lazy from flowctl.recipe.dependencies import unused_settings

@@ -18,7 +18,7 @@ lazy import peewee
 lazy from psycopg2.extensions import encrypt_password, parse_dsn
 
 from flowctl.base.clock import SystemClock, until_deadline
-from flowctl.base.config import server_tls
+from flowctl.base.config import tls
 from flowctl.base.config.passwords import Candidates
 from flowctl.base.config.settings import redact
 from flowctl.base.forking import sever
@@ -213,7 +213,7 @@ class PostgresDriver(Driver):
     def _options(self, url: str) -> dict[str, Any]:
         try:
             given = parse_dsn(url)
-            return _CONNECTION | _select_primary(given) | server_tls.database_options(given)
+            return _CONNECTION | _select_primary(given) | tls.database_options(given)
         except self.errors as error:
             raise Misconfigured(f"{self.location}: {str(error).strip()}") from error
 
@@ -447,7 +447,7 @@ class PostgresDriver(Driver):
     def _outage_remedy(self, text: str) -> str:
         """Return the remedy for a lost connection; the answer of a standby proves the URL."""
         if self._requires_tls and _TLS_PROBLEM.search(text):
-            return server_tls.DATABASE_REMEDY
+            return tls.DATABASE_REMEDY
         if len(self.servers) < 2:
             return _AWAY
         if standbys := len(_STANDBY.findall(text)):

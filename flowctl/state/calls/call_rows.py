@@ -16,7 +16,6 @@ from flowctl.base.text.approval_links import hide_links
 from flowctl.model.addresses import processor_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Failure
-from flowctl.model.calls.quoted_values import without_values
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.db.bulk_sql import Row, chunks, insert_new, upsert
 from flowctl.state.db.database import Database
@@ -32,6 +31,7 @@ from flowctl.state.db.fields import (
 from flowctl.state.db.rows import select
 from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import CALL_IS_UNRUN, EXPECTED_MARK, STEP_MARK, CallRow
+lazy from flowctl.model.calls.quoted_values import without_values
 
 COLUMNS = (*Call.__struct_fields__, "processor", "at", "error")
 WITH_INPUT = (*COLUMNS, "input", "input_type")

@@ -25,7 +25,6 @@ from flowctl.model.calls.commits import Committed, Finished, Known
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.pointers import read_pointer
-from flowctl.model.calls.quoted_values import without_values
 from flowctl.model.calls.separate_runs import started_events
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
@@ -61,6 +60,7 @@ from flowctl.state.db.traffic_tables import (
     CallOwnerRow,
     CallRow,
 )
+lazy from flowctl.model.calls.quoted_values import without_values
 lazy from flowctl.planning import canvas_links
 lazy from flowctl.state.db.postgres_commit import SingleStatement
 

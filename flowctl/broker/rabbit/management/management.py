@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from flowctl.base import decoding
 from flowctl.base.config.addresses import nodes_of
-from flowctl.base.config.server_tls import check_broker
+from flowctl.base.config.tls import check_broker
 from flowctl.base.text.environments import is_pattern
 from flowctl.broker.rabbit.address import tls_context
 from flowctl.broker.rabbit.arguments import UNTRUSTED, network_exchange, socket_exchange
