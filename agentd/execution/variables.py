@@ -13,6 +13,7 @@ from flowctl.errors import Refused
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.file_variables import ALL, variables_of
+from flowctl.model.networks.hidden_variables import plain_secrets
 from flowctl.model.networks.secret import SecretReference
 from flowctl.services.access.secret_keys import PrivateKeys
 
@@ -44,10 +45,10 @@ def executor_variables(assignment: Assignment, key_file: str) -> ExecutorVariabl
     for variable, value in assignment.processor.spec.env.items():
         if not isinstance(value, SecretReference):
             values[variable] = value
-            secrets += secret_parts({variable: value})  # as earlier releases have stored them
             continue
         values[variable] = secret_value(assignment, value.secret, key_file)
         secrets += [values[variable], *secret_parts({variable: values[variable]})]
+    secrets += secret_parts(plain_secrets(assignment.processor.spec))
     return ExecutorVariables(values, tuple(dict.fromkeys(secrets)))
 
 
@@ -73,12 +74,12 @@ def selected_variables(
             continue
         if isinstance(value, str):
             values[name] = value
-            secrets += secret_parts({name: value})
         else:
             values[name] = secret_value(assignment, value.secret, key_file)
             secrets.append(values[name])
 
-    return ExecutorVariables(values, tuple(secrets))
+    plain = {name: value for name, value in plain_secrets(spec).items() if is_selected(name)}
+    return ExecutorVariables(values, (*secrets, *secret_parts(plain)))
 
 
 def _file_values(assignment: Assignment, secret: str, key_file: str) -> dict[str, str]:

@@ -1,14 +1,25 @@
-"""Requires verified TLS for servers on other hosts, unless their URL declines it."""
+"""Verification of servers: one on another host needs TLS, unless its URL declines that.
+
+Python requires extensions that authorities made with plain `openssl req -x509` lack. An authority
+that the user has named is trusted as other clients do: chain, host name and dates are verified.
+"""
 
 import ipaddress
 import os
 from collections.abc import Mapping
 from pathlib import Path
+from typing import TYPE_CHECKING
 from urllib.parse import parse_qsl
 lazy import ssl
 
+lazy from requests.adapters import HTTPAdapter
+lazy from urllib3.util import create_urllib3_context
+
 from flowctl.base.config.addresses import hosts_of
 from flowctl.errors import Misconfigured
+
+if TYPE_CHECKING:
+    from requests import Session
 
 UNVERIFIED = frozenset({"verify_none", "none", "cert_none"})
 """The values with which the URL of a broker declines verification."""

@@ -26,6 +26,7 @@ _LIMIT = re.compile(
     "(?:^|_)(?:min|max|ttl|timeout|length|size|bits|rounds|days|seconds|expiry|lifetime)(?:_|$)"
 )
 _URL_PASSWORD = re.compile(r"://[^\s/:@]*:([^\s/]+)@")
+_SERVER = re.compile(r"\w+://[\w.-]+(?::\d+)?/?")
 _PARAMETER = re.compile(r"(?:^|[?&;\s])([\w.-]+)=('[^']*'|[^&;\s]+)")
 """In the query of a URL, or in a connection string such as `host=db password=x`."""
 _SIGNATURES = ("sig", "signature")
@@ -51,8 +52,16 @@ def is_secret(name: str, value: str) -> bool:
 
     >>> is_secret("DB", "pg://shop:hush@db"), is_secret("DB", "pg://db"), is_secret("API_KEY", "")
     (True, False, False)
+    >>> is_secret("SECRET_FILE", "/run/key"), is_secret("TOKEN_TTL", "15min")
+    (False, False)
+    >>> [is_secret("WEBHOOK_URL", url) for url in ("http://web:80/", "http://web:80/T4711")]
+    [False, True]
     """
-    return any(len(part) >= MIN_LENGTH for part in secret_parts({name: value}))
+    lowered = name.lower()
+    is_described = _DESCRIPTION.search(lowered) and "webhook" not in lowered
+    is_setting = is_described or _LIMIT.search(lowered) or _SERVER.fullmatch(value)
+    parts = _passwords(value) if is_setting else secret_parts({name: value})
+    return any(len(part) >= MIN_LENGTH for part in parts)
 
 
 def hidden(name: str, value: str) -> str:
@@ -61,7 +70,7 @@ def hidden(name: str, value: str) -> str:
     >>> hidden("API_TOKEN", "abcd"), hidden("DB", "pg://shop:hush@db"), hidden("ZONE", "north")
     ('***', 'pg://shop:***@db', 'north')
     """
-    for part in secret_parts({name: value}):
+    for part in secret_parts({name: value}) if is_secret(name, value) else ():
         value = value.replace(part, MASK) if len(part) >= MIN_LENGTH else value
     return value
 
