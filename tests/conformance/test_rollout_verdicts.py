@@ -81,7 +81,7 @@ class Release:
         assert found
         return found
 
-    def record(self, pairs: int, **new: Any) -> None:
+    def record(self, pairs: int, *, is_retried: bool = False, **new: Any) -> None:
         """Record calls of both versions in turn; the first pair is before the end of the warm-up."""
         now = self.owner.clock.now()
         commits = [
@@ -92,6 +92,8 @@ class Release:
             for number in range(pairs)
             for fields in ({"version": 1}, {"version": 2, **new})
         ]  # fmt: skip
+        for commit in commits:
+            commit.is_retried = is_retried
         self.owner.store.traffic.recorder.commit(commits)
 
 
@@ -265,6 +267,13 @@ def test_a_canary_that_refuses_calls_before_their_start_is_withdrawn(release: Re
     failure = Failure(type="malformed", message='f has no argument "order"')
     release.record(20, status=CallStatus.FAILED, failure=failure, duration=0.0)
     assert release.look(20).state == "withdrawn"
+
+
+def test_retries_by_users_do_not_count(release: Release) -> None:
+    release.record(20, status=CallStatus.FAILED, is_retried=True)
+    release.record(1)
+    (sides,) = rollout_reports.sides(release.look(1))
+    assert (sides.new.calls, sides.new.failed) == (1, 0)
 
 
 def test_an_ended_rollout_keeps_no_checksums_of_runs(release: Release) -> None:

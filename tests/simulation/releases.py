@@ -10,11 +10,13 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
+import flowctl
 from flowctl.base.config.settings import load
 from flowctl.errors import Conflict, FlowError, NotFound, Refused
 from flowctl.model.cluster.placement import Assignment, Create
@@ -29,6 +31,7 @@ from flowctl.services.networks import (
     recipe_reading,
     release_checks,
     restoring,
+    rollbacks,
     rollout_ends,
     rollouts,
     stable_versions,
@@ -124,7 +127,7 @@ class _History:
     # Steps
 
     def step(self, name: str, choice: int) -> _Broken:
-        stores.beat(self._store, "h", slots=100)
+        stores.beat(self._store, "h", slots=100, version=flowctl.__version__)
         if name in ("push", "revert"):
             self._pushed += 1
             self._jobs.append(_Job(self._pushed))
@@ -141,9 +144,30 @@ class _History:
                 self._reverse(name)
         elif name == "restore":
             stable = [e for e in stable_versions.releases(self._user, NETWORK) if e.version]
-            restoring.restore(self._user, f"{NETWORK}@{stable[choice % len(stable)].version}")
+            yield from self._restore(stable[choice % len(stable)].version)
         elif name in ("scale", "pause", "pause schedule"):
             self._operate(name, choice)
+
+        if choice % 8 == 0:  # the runs of withdrawn canaries have ended
+            scheduler = self._accounts.scheduler.store.rollouts
+            for leftovers in scheduler.leftovers(NETWORK):
+                scheduler.remove_leftovers(leftovers.rollout)
+
+    def _restore(self, version: int) -> _Broken:
+        later = rollbacks.changes_after(self._user, NETWORK, version)
+        scaled = {
+            change.name: change.after["cpus"]
+            for entry in reversed([*takewhile(lambda entry: entry.action == "scale", later)])
+            for change in entry.differences
+        }
+        before = {spec.name: spec for spec in self._store.flows.spec(NETWORK).processors}
+        restoring.restore(self._user, f"{NETWORK}@{version}")
+
+        if any(entry.action == "apply" for entry in later):
+            for spec in self._store.flows.spec(NETWORK).processors:
+                is_fixed = spec.name in scaled and not (spec.scale or before[spec.name].scale)
+                if is_fixed and spec.concurrency != scaled[spec.name]:
+                    yield "a rollback keeps the changes of operators", f"concurrency of {spec.name}"
 
     def _advance(self, job: _Job, choice: int) -> _Broken:
         """Let a job make its plan, or apply it; half of the jobs do both without a pause."""
@@ -197,6 +221,10 @@ class _History:
         else:
             getattr(rollout_ends, verdict)(scheduler, rollout, "by the evidence")
 
+        stored = {socket.name for socket in self._store.flows.sockets(NETWORK)}
+        for name in sorted({*rollout.new_sockets} - stored):
+            yield "the runs of a canary keep its tasks", name
+
         present = self._settings()
         for name, value in self._chosen.items():
             if present.get(name, value) != value:
@@ -234,7 +262,10 @@ class _History:
     def _settings(self) -> dict[str, Any]:
         """Return all that operators can set, by the name of the step and its object."""
         settings: dict[str, Any] = {}
+        declared = {spec.name for spec in self._store.flows.spec(NETWORK).processors}
         for processor in self._store.flows.processors(NETWORK):
+            if processor.name not in declared:
+                continue
             settings[f"scale {processor.name}"] = processor.spec.concurrency
             settings[f"pause {processor.name}"] = processor.requested_status == "paused"
         for socket in self._store.flows.sockets(NETWORK):
@@ -318,11 +349,22 @@ class _History:
         if self._executors.get(processor.id, (-1, ""))[0] != processor.version:
             self._executors[processor.id] = processor.version, processor.spec.source.code
 
+        left = {key for one in self._store.rollouts.leftovers(NETWORK) for key in one.keys}
+        if ("processor", processor.name) in left:
+            return
+        for socket in assignment.stable_sockets:
+            if ("socket", socket.name) in left:
+                yield "calls run the code of their version", f"the leftover {socket.name}"
+
         stable = self._code_of(self._stable).get(processor.name)
         new = self._code_of(self._canary[1]).get(processor.name) if self._canary else None
         if self._executors[processor.id][1] != (stable or new):
             yield "calls run the code of their version", f"the stable side of {processor.name}"
-        if assignment.canary and assignment.canary.processor.spec.source.code != new:
+        side = assignment.canary
+        if side and not processor.rollout:
+            if {socket.name for socket in assignment.of_canary().sockets} != {*side.new_sockets}:
+                yield "withdrawn code gets no runs", f"other tasks of {processor.name}"
+        elif side and side.processor.spec.source.code != new:
             yield "calls run the code of their version", f"the canary of {processor.name}"
 
     def _code_of(self, commit: int) -> dict[str, str]:

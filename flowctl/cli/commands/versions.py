@@ -95,9 +95,9 @@ def restore(
 ) -> None:
     """Make an earlier version of an app or processor current again.
 
-    Everything in the recipe returns to that version, as if it was applied again. This also works
-    after the app was deleted. To revert a single change and keep later ones, use
-    `flowctl undo`.
+    The recipe returns to that version, with the variables that it needs. If that undoes a release,
+    options that were set since with commands such as `scale` stay. This also works after the app
+    was deleted. To revert a single change and keep later ones, use `flowctl undo`.
     To restore a backup, use `flowctl recover`.
     """
     session = session_of(ctx)

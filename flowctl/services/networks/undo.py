@@ -94,7 +94,7 @@ def undo(
     """Undo one change, or all changes of the user's latest command, and return them.
 
     Raises:
-        Conflict: an object was changed later.
+        Conflict: an object was changed later; for a release, by another release.
         Refused: the change cannot be undone, or messages wait in queues that would lose their
             consumer.
     """

@@ -103,6 +103,21 @@ def test_calls_of_a_busy_canary_keep_their_order_and_let_others_pass() -> None:
     assert stable.started == others + mine[1:]
 
 
+def test_a_retry_by_a_user_waits_for_the_canary_even_before_it_gets_runs() -> None:
+    stable, canary = Executors(0), Executors(10)
+    admission = Admission(stable, SystemClock())
+    admission.assign(make_assignment())
+    early, plain, late = (item(route(), CallState.RECEIVED, call_id=f"c{n}") for n in range(3))
+    for call in (early, late):
+        call.message = replace(call.message, retried=True)
+
+    admission.admit([early, plain], 0)
+    admission.set_canary(CanaryLine(side(since=None), canary))
+    stable.room = 10
+    admission.admit([late], 0)
+    assert (stable.started, canary.started) == ([plain], [early, late])
+
+
 def test_a_start_is_stored_when_the_side_of_its_call_has_room() -> None:
     stable = Executors(room=1)
     canary = Executors(room=0)
