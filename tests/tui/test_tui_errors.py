@@ -4,6 +4,8 @@ from datetime import timedelta
 
 import pytest
 
+from flowctl.errors import Refused
+from flowctl.features.monitoring.views.errors import CHANGES
 from flowctl.features.monitoring.views.matching_failures import matching_calls
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
@@ -16,6 +18,7 @@ from flowctl.services.queues import queues
 from flowctl.services.repairs import failed_calls, failures
 from flowctl.services.runs import activity
 from flowctl.tui.app import CockpitOptions
+from flowctl.tui.core.targets import Target
 from flowctl.tui.widgets.textual_internals import cells
 from tests.support import stores
 from tests.support.screen import Home, Screen
@@ -65,6 +68,31 @@ def test_failures_are_grouped_and_opened(failed: Home) -> None:
         assert "shop.mail.do.dead" in screen.text
 
     failed.play(play, size=(120, 30))
+
+
+@pytest.mark.slow
+def test_a_group_under_a_tag_is_not_deleted_with_the_failures_of_other_orders(home: Home) -> None:
+    store = home.control.store
+    run = "f" * 32
+    ids = [f"{order:032x}" for order in (11, 12)]
+    failure = Failure(type="KeyError", message="bad row")
+    store.traffic.recorder.commit(
+        [
+            stores.finished_commit(
+                id_, socket="parse.do", status=CallStatus.FAILED, failure=failure, run_id=run
+            )
+            for id_ in ids
+        ]
+    )
+    rows = [(run, "order", str(int(id_, 16)), "", "shop", "parse.do", id_) for id_ in ids]
+    store.tags.add(rows, home.control.clock.now())
+
+    group = Target("failure", "parse.do KeyError", "shop", document={"filter": "tag=order=11"})
+    (effect,) = [action.effect for action in CHANGES if action.id == "failure.forget"]
+    assert "nothing was deleted" in str(effect.preview(home.control, group))
+    with pytest.raises(Refused, match="also end the failures of order=12"):
+        effect.act(home.control, group, "")
+    assert [call.status for call in store.traffic.calls.find(ids)] == [CallStatus.FAILED] * 2
 
 
 @pytest.mark.slow

@@ -169,8 +169,8 @@ def lose_connection(*_: object, **__: object) -> int:
 @pytest.mark.parametrize(
     ("plan", "is_all"), [("call", False), ("step", False), ("step", True), ("map", False)]
 )
-def test_a_retry_that_an_outage_has_interrupted_is_completed_as_advised(
-    flow: LocalFlow, monkeypatch: pytest.MonkeyPatch, plan: str, is_all: bool
+def test_a_retry_that_an_earlier_release_has_left_half_done_is_completed_as_advised(
+    flow: LocalFlow, plan: str, is_all: bool
 ) -> None:
     control = flow._control
     BROKEN.add("bad")
@@ -179,9 +179,7 @@ def test_a_retry_that_an_outage_has_interrupted_is_completed_as_advised(
     other = work.send("bad").id
     run = (work.send("bad") if plan == "call" else inner.send(plan)).id
     BROKEN.clear()
-    with monkeypatch.context() as outage:
-        outage.setattr(control.broker, "move", lose_connection)
-        assert run_command(control, ["errors", "retry", run])[0] != 0
+    control.store.traffic.retries.reopen(list(control.store.traffic.parked.letters_of_runs([run])))
     for words in (["errors", "retry", run], ["-q", "wait", "run", run, "--timeout", "0.01s"]):
         (advised,) = mentions(run_command(control, words)[1])
         assert advised.words == ["errors", "retry", "--run", run]
@@ -191,18 +189,21 @@ def test_a_retry_that_an_outage_has_interrupted_is_completed_as_advised(
     assert run_states.read(control, other).status == ("done" if is_all else "failed")
 
 
-def test_the_scheduler_completes_the_interrupted_retry_of_a_step_without_a_dead_letter(
-    flow: LocalFlow, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.slow
+@pytest.mark.parametrize("has_letter", [True, False])
+def test_the_scheduler_completes_a_retry_that_an_outage_has_interrupted(
+    flow: LocalFlow, monkeypatch: pytest.MonkeyPatch, has_letter: bool
 ) -> None:
     control = flow._control
     BROKEN.add("bad")
     handle = (work.s("bad") | work).send()
-    assert control.store.traffic.parked.delete_letters([calls_at(handle, "work")[0].id])
+    if not has_letter:
+        assert control.store.traffic.parked.delete_letters([calls_at(handle, "work")[0].id])
     BROKEN.clear()
     with monkeypatch.context() as outage:
         outage.setattr(control.broker, "publish", lose_connection)
-        assert run_command(control, ["errors", "retry", handle.id])[0] != 0
-    flow.advance("1s")
+        assert run_command(control, ["errors", "retry", handle.id])[0] == 0
+    flow.advance("10s")
     assert run_states.read(control, handle.id).status == "done"
 
 
