@@ -168,8 +168,9 @@ def gather(values):
         (whole,) = net.wait_for_finished("a.gather", 1)
         assert net.value(whole.id) == [0, 2, 4]
         member = net.calls("a.double", CallStatus.FINISHED)[0]
-        replayed = cluster.invoke("replay", member.id, "--input", "8")
-        assert "a.gather does not run again" in replayed.stderr
+        refused = cluster.invoke("replay", member.id, "--input", "8")
+        assert "would run without a.gather" in refused.stderr
+        replayed = cluster.invoke("replay", member.id, "--input", "8", "--alone")
         (late,) = until(lambda: net.calls("a.gather", CallStatus.CANCELLED), "the value arrives")
         assert (late.run_id, late.failure.type) == (replayed.stdout.strip(), "omitted")
         assert net.calls("a.gather", CallStatus.FINISHED) == [whole]

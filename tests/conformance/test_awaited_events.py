@@ -365,15 +365,15 @@ def test_waits_and_kept_events_outlast_retention(flow: LocalFlow) -> None:
     assert (dunning.result(), later.result(), event.result()) == ("paid 2", "paid 9", later.id)
 
 
-def test_a_replayed_run_waits_for_a_new_event(local: LocalFlow) -> None:
+def test_a_replayed_run_inherits_its_event(local: LocalFlow) -> None:
     first, event = dun.send("A"), paid.send(NINE)
     control = local._control.for_user("python")
     replays.replay(control, first.id)
     local.resume()
-    assert held(local) == {"events.wait_for_paid@event": 1}
+    assert (local.results(dun), held(local)) == (["paid 9", "paid 9"], {})
     replays.replay(control, event.id)
     local.resume()
-    assert (local.results(dun), held(local)) == (["paid 9", "paid 9"], {})
+    assert held(local) == {"events.paid@kept": 1}
 
 
 def test_a_kept_event_is_cancelled_and_deleted_by_its_tag(local: LocalFlow) -> None:

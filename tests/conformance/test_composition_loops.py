@@ -12,7 +12,6 @@ from flowctl.output.render.calls.callpage import call_lines
 from flowctl.output.render.calls.traces import branches
 from flowctl.planning.descent import CAUSED, Descent
 from flowctl.services.calls import cancellations, outcomes, queued, results
-from flowctl.services.repairs import replays
 from flowctl.state.calls import long_runs
 from flowctl.state.db.database import Database
 from flowctl.state.store import Store
@@ -28,6 +27,7 @@ from tests.apps.scoped_app import (
     retry,
     waiting,
 )
+from tests.support.replays import replay
 
 __all__ = ["flow"]
 
@@ -64,9 +64,9 @@ def test_the_replay_of_a_round_continues_the_loop_in_a_new_run(flow: LocalFlow) 
     handle = page.send(0, 3)
     waiting(flow)["last page"].approve()
     RAN.clear()
-    repeat = replays.replay(flow._control, calls_at(handle, "page")[2].id)
+    (repeat,) = replay(flow._control, calls_at(handle, "page")[2].id)
     flow.resume()
-    assert (RAN, repeat.is_step, repeat.run_id) == (["page 2", "page 3"], True, repeat.id)
+    assert (RAN, repeat.run_id) == (["page 2", "page 3"], repeat.id)
 
 
 def test_later_rounds_follow_from_a_round(flow: LocalFlow) -> None:

@@ -83,9 +83,9 @@ def test_retried_failures_are_left_out_before_the_limit(store: Store) -> None:
         ]
     )
 
-    unretried = CallFilter(is_unretried=True, limit=3)
-    assert ids(store.traffic.calls.page(unretried)[0]) == ["replayed", "same-id", "open"]
-    assert store.failure_groups.count(unretried) == {"replayed": (3, 3)}
+    unretried = CallFilter(is_unretried=True, limit=2)
+    assert ids(store.traffic.calls.page(unretried)[0]) == ["same-id", "open"]
+    assert store.failure_groups.count(unretried) == {"same-id": (2, 2)}
 
 
 def test_the_calls_of_a_plug_are_selected_before_the_limit(store: Store) -> None:

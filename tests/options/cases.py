@@ -342,6 +342,7 @@ ELSEWHERE = {
     "data add": "--object",
     "errors explain": "--recipe --test",
     "errors retry": "--yes",
+    "replay": "--alone",
     "queue retry": "--yes",
     "schedule rm": "--yes",
     "db migrate": "--yes",

@@ -14,6 +14,8 @@ from operator import or_
 from random import Random
 from typing import Any
 
+from msgspec import structs
+
 from flowctl import App
 from flowctl.client.compositions import canvas_of
 from flowctl.client.values import payload
@@ -140,14 +142,14 @@ class EventTrial(Trial):
             if act in self.ids:
                 continue
             if act.timeouts:
-                self.ids[act] = self._start_run(act)
+                self.ids[act] = self.start_run(act)
             elif not self.flow.outages:
                 self.send_event(act, act.delay)
 
     def _find(self, target: Any) -> Any:
         return sockets.find(self._control, f"{HOME}/{target.socket}")
 
-    def _start_run(self, act: EventAct) -> str:
+    def start_run(self, act: EventAct, replays: str = "") -> str:
         waits = (_PAID.wait(act.name, timeout=timeout) for timeout in act.timeouts)
         composed = canvas_of(self._control, reduce(or_, waits).options(delay=act.delay), self._find)
         begun = canvases.prepare(
@@ -158,6 +160,8 @@ class EventTrial(Trial):
             network=HOME,
             composed=composed,
         )
+        [launch] = begun.launches
+        launch.call = structs.replace(launch.call, replays=replays)
         canvases.start(self._control, begun)
         return begun.ids()[0]
 
@@ -193,9 +197,24 @@ def run(runtime: Runtime, flow: EventFlow) -> Outcome:
             runtime.after(act.delay, partial(trial.send_event, act, 0))
     runtime.come_to_rest([trial])
     violations = list(_Laws(runtime.control, trial).violations())
+    if not (violations or flow.operations or flow.outages):
+        violations += _replay_violations(runtime, trial)
     if rows := runtime.rows():
         violations.append(Violation("rows are left", str(rows)))
     return Outcome(flow, violations=violations, operations=trial.operations)
+
+
+def _replay_violations(runtime: Runtime, trial: EventTrial) -> Iterator[Violation]:
+    """Replay each run; no event is kept any more, so it must get exactly those of the former run."""
+    trial.watchers.clear()
+    runs = {run_id: act for act, run_id in trial.ids.items() if act.timeouts}
+    replays = {run_id: trial.start_run(act, replays=run_id) for run_id, act in runs.items()}
+    runtime.come_to_rest([trial])
+
+    laws = _Laws(runtime.control, trial)
+    for old, new in replays.items():
+        if laws.received_in(new) != laws.received_in(old):
+            yield Violation("a replay has other events", f"{runs[old]}: {laws.received_in(new)}")
 
 
 class _Laws:
@@ -231,6 +250,11 @@ class _Laws:
         events = [call for call in self._records.values() if call.socket.endswith(".paid")]
         if repeats := {call.id for call in events} - {*self._trial.ids.values()}:
             yield Violation("repeated event counts again", min(repeats))
+
+    def received_in(self, run_id: str) -> list[int]:
+        """Return the numbers of the events that the waits of a run have received, in their order."""
+        waits = sorted((w for w in self._waits if w.run_id == run_id), key=lambda w: w.canvas)
+        return [event["number"] for wait in waits if (event := self._results[wait.id])]
 
     def _of_event(
         self, act: EventAct, record: Call | None, receivers: list[Call]

@@ -2,10 +2,11 @@
 
 In one flow of three, the user first replays the runs whose first calls have failed.
 A key must start one new run if its first call has no result, and none if its run is open or done.
+A replay of a failure that can be retried continues its run, and no repair leaves its failure listed.
 Nothing of a replaced run may run again, and no failure is settled by two repairs.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import count
@@ -13,12 +14,14 @@ from typing import TYPE_CHECKING
 
 from flowctl.client.values import payload
 from flowctl.errors import Refused
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, run_summaries
 from flowctl.services.networks import sockets
 from flowctl.services.records import send_warnings
-from flowctl.services.repairs import replays
+from flowctl.services.repairs import failed_calls
+from flowctl.services.repairs.repeating import Repeat
 from tests.simulation import programs, values
 from tests.simulation.combined_grammar import draw_combined
 from tests.simulation.compositions import Failed
@@ -27,6 +30,7 @@ from tests.simulation.interpreter import Interpreter
 from tests.simulation.laws import Violation
 from tests.simulation.trial import Trial
 from tests.simulation.unspecified import Unspecified
+from tests.support.replays import replay as replay_by_id
 
 if TYPE_CHECKING:
     from tests.simulation.course import Runtime
@@ -85,7 +89,13 @@ class Restarts:
     def _restart(self, run: str, send: Send) -> Iterator[Violation]:
         summary = run_summaries.read(self._control, run)
         status = calls.find(self._control, run).status
-        replay = self._replay(run) if status is CallStatus.FAILED and summary.has_ended else []
+        repeats = self._replay(run) if status is CallStatus.FAILED and summary.has_ended else []
+        if any(repeat.is_retry for repeat in repeats):
+            if {repeat.run_id for repeat in repeats} != {run}:
+                yield Violation("a replay both continues a run and starts one", send.target)
+            return
+
+        replay = [repeat.id for repeat in repeats]
         warnings: list[str] = []
         ids = set()
         with send_warnings.shown_by(warnings.append):
@@ -114,13 +124,19 @@ class Restarts:
             yield Violation("a key restarts without a failure", summary.status)
         elif has_failed and not (new or awaits_clean_up):
             yield Violation("a failed key does not restart", f"{send.target}: {summary.status}")
+        if (new or replay) and run in self._listed_failures():
+            yield Violation("a repaired failure is still listed", send.target)
         if new:
             self.replaced[run] = min(new)
 
-    def _replay(self, run: str) -> list[str]:
+    def _listed_failures(self) -> set[str]:
+        choice = failed_calls.Choice(filter=CallFilter(limit=10_000))
+        return {call.id for call in failed_calls.failures(self._control, choice)}
+
+    def _replay(self, run: str) -> Sequence[Repeat]:
         if self._trial.flow.seed % 3 == 0:
             with suppress(Refused):  # such as for an input that is not on record
-                return [replays.replay(self._control, run).id]
+                return replay_by_id(self._control, run)
         return []
 
     def _send(self, send: Send) -> str:

@@ -5,12 +5,14 @@ from collections.abc import Iterator
 from random import Random
 from typing import TYPE_CHECKING
 
+from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, cancellations, run_summaries
+from flowctl.services.networks import sockets
 from flowctl.services.records import retention, tags
-from flowctl.services.repairs import replays
+from flowctl.services.repairs import repeating, replayed_joins, replays, unhandled_failures
 from tests.simulation import influence, request_laws
 from tests.simulation.functions import Attempt
 from tests.simulation.graph import Send
@@ -18,6 +20,7 @@ from tests.simulation.interpreter import Interpreter
 from tests.simulation.laws import Violation, listed
 from tests.simulation.records import dead_letters
 from tests.simulation.trial import Trial
+from tests.support.replays import replay
 
 if TYPE_CHECKING:
     from tests.simulation.course import Runtime
@@ -63,7 +66,7 @@ class Sequels:
         if expected.may_wait or expected.choices or expected.has_losses:
             return
         before = len(self._trial.ledger.read())
-        repeat = replays.replay(control, run)
+        (repeat,) = replay(control, run)
         found = Counter((a.socket, a.input) for a in self._later_attempts(before) if a.succeeded)
         if differing := (found - expected.ledger) + (expected.ledger - found):
             yield Violation("a replay has other calls", listed(differing))
@@ -74,7 +77,7 @@ class Sequels:
             yield Violation("a replay has other tags", send.target)
 
     def replay_a_call(self) -> Iterator[Violation]:
-        """The call runs again with its input. A step runs alone, and no gather or join around the call runs."""
+        """The call runs again with its input. A step needs `alone`, and no gather around the call runs."""
         control, nodes = self._control, self._flow.nodes
         earlier = self._trial.ledger.read()
         plain = [a for a in earlier if a.succeeded and nodes[a.socket].kind == "task"]
@@ -84,17 +87,25 @@ class Sequels:
         if not plain:
             return
         chosen = self._random.choice(plain)
-        is_step = bool(calls.find(control, chosen.call).canvas)
-        repeat = replays.replay(control, chosen.call)
+        record = calls.find(control, chosen.call)
+        left_out = replays.left_out(control, record)
+        try:
+            (repeat,) = replay(control, chosen.call, alone=True)
+        except Refused as refusal:
+            if not any(reason in str(refusal) for reason in ("would pair", "clean-up")):
+                yield Violation("a replay is refused", str(refusal))
+            return
         later = self._later_attempts(len(earlier))
         own = {(a.socket, a.input, a.run) for a in later if a.call == repeat.id}
         if own != {(chosen.socket, chosen.input, repeat.id)}:
             yield Violation(
                 "a replay has another input", f"{chosen.socket} <- {chosen.input}: {own}"
             )
-        ends = [name for name in map(self._trial.name_of, repeat.ends_before) if name]
-        if repeat.is_step != is_step or len(repeat.notes) != is_step + len(repeat.ends_before):
-            yield Violation("wrong notes of a replay", str(repeat.notes))
+        if record.canvas and not (record.is_handler or left_out or nodes[chosen.socket].loop):
+            yield Violation("a step runs alone unasked", chosen.socket)
+        socket = sockets.find(control, self._trial.address(chosen.socket))
+        gathers = replayed_joins.gathers(repeating.collectors_around(control, socket))
+        ends = [name for one in gathers if (name := self._trial.name_of(one.socket))]
         only_gathering = [name for name in ends if len(self._flow.entering(name)) == 1]
         if again := [a.socket for a in later if a.socket in only_gathering and a.call != repeat.id]:
             yield Violation("a replay passes a gather", again[0])
@@ -137,12 +148,15 @@ class Sequels:
         everything = [Age(kind="calls", seconds=0)]
         (announced,) = retention.survey(control, everything)
         letters = {letter.id for own in dead_letters(control).values() for letter in own}
+        unsettled = unhandled_failures.find(control).rows
         (deleted,) = retention.collect_now(control, everything)
         kept = {call.id for call in calls.page(control, every)[0]}
         if deleted.count != len(records) - len(kept) or announced.count > deleted.count:
             yield Violation("gc miscounts", f"{announced.count}, {deleted.count} of {len(records)}")
         if lost := [call for call in records if call.id in letters - kept and not call.outputs]:
             yield Violation("gc deletes the failure of a dead letter", lost[0].socket)
+        if lost := [call for call in unsettled if call.id not in kept]:
+            yield Violation("gc deletes a failure that nobody has settled", lost[0].socket)
         has_ended = all(call.status in (CallStatus.FINISHED, CallStatus.JOINED) for call in records)
         if has_ended and self._flow.records_all and not self._runtime.rows():
             tables = control.store.dump()

@@ -4,7 +4,7 @@ Events and their waits take the same way. `call/approvals.py` and `call/awaited_
 what is stored and sent.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from math import inf
 from typing import NamedTuple
@@ -55,6 +55,7 @@ def store_approvals(
 
     shown = traffic.calls.inputs(list(arrived.decided)) if arrived.decided else {}
     partners = _results_of_matches(control, (found for found, *_ in arrived.decided.values()))
+    partners |= _expired_events(control, [held for _, held in holds], arrived.decided, partners)
 
     decided = []
     for call, held in holds:
@@ -133,6 +134,31 @@ def _results_of_matches(control: Control, decisions: Iterable[Decision]) -> dict
         runs = dict.fromkeys(waits, "") | {call.id: call.run_id for call in calls.find(waits)}
         results |= {wait: Value(json.encode(run)) for wait, run in runs.items()}
     return results
+
+
+def _expired_events(
+    control: Control,
+    holds: Sequence[HeldCall],
+    decided: Mapping[CallId, tuple[Decision, datetime | None, int]],
+    known: Mapping[str, Value | None],
+) -> dict[str, Value]:
+    """Return the inherited events whose records are gone, from the waits of the former runs."""
+    events = {
+        id_: decision.comment
+        for id_, (decision, _, _) in decided.items()
+        if decision.verdict is Verdict.RECEIVED and known.get(decision.comment) is None
+    }
+    if not events:
+        return {}
+
+    traffic = control.store.traffic
+    earlier = traffic.approvals.earlier_waits([held for held in holds if held.message.id in events])
+    by_wait = {earlier[event]: event for event in events.values() if event in earlier}
+    return {
+        by_wait[wait.id]: Value(result.body, result.content_type)
+        for wait, result in traffic.calls.outcomes(list(by_wait))
+        if result
+    }
 
 
 def _is_recorded_as(value: Value, recorded: Value) -> bool:

@@ -408,23 +408,28 @@ def replay(
     socket: OfTask = "",
     since: Since = "",
     before: Before = "",
+    alone: Annotated[
+        bool,
+        typer.Option("--alone", help="Run a step without the rest of its composition or gather."),
+    ] = False,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Show what would be repeated, without doing it.")
     ] = False,
     yes: Yes = False,
 ) -> None:
-    """Run calls again with the same or a new input, each as a new run.
+    """Run calls again with the same or a new input.
 
+    A failure that can be retried continues its run. Each other call starts a new run.
     With --ran-by or --tag, it first shows what followed from the calls, and which it cannot repeat.
-    Each call is repeated once, also if you run the command again. A failed call is retried in the
-    same run. A call is skipped if the replay of another selected call sends that call again.
+    Each call is repeated once, also if you run the command again. A call is skipped if the replay
+    of another selected call sends that call again.
     """
     session = session_of(ctx)
     _check_replay(
         bool(names),
         is_selected=bool(ran_by or tag),
         is_narrowed=bool(socket or since or before),
-        has_input=input_ is not None or text or edit,
+        needs_ids=input_ is not None or text or edit or alone,
     )
     warn_ignored(session.flags, {"--text": text and input_ is None}, "without --input")
     with session.control() as control:
@@ -439,13 +444,13 @@ def replay(
 
         new_input = _given_input(input_, text=text, edit=edit)
         if dry_run:
-            _show_plan(session.flags, plan(control, Replay(_call_ids(names), new_input)))
+            _show_plan(session.flags, plan(control, Replay(_call_ids(names), new_input, alone)))
             return
         repeats: list[Repeat] = []
 
         def replay_call(name: str) -> None:
             edited = _edit_input(control, calls.find(control, name)) if edit else new_input
-            planned = plan(control, Replay([name], edited))
+            planned = plan(control, Replay([name], edited, alone))
             planned.require_accepted()
             is_confirmed = session.confirm_despite(planned.warning, "Replay it anyway?", yes=yes)
             repeats.extend(carry_out(control, planned, is_confirmed=is_confirmed).repeats)
@@ -454,16 +459,17 @@ def replay(
             for_each(_call_ids(names), replay_call)
         finally:
             if repeats:  # these run even if others failed
-                _show_repeats(session, control, repeats, "replayed")
+                is_retry = all(repeat.is_retry for repeat in repeats)
+                _show_repeats(session, control, repeats, "retried" if is_retry else "replayed")
 
 
-def _check_replay(has_ids: bool, *, is_selected: bool, is_narrowed: bool, has_input: bool) -> None:
+def _check_replay(has_ids: bool, *, is_selected: bool, is_narrowed: bool, needs_ids: bool) -> None:
     if has_ids == is_selected:
         raise InvalidInput("give either call IDs, or --ran-by or --tag", remedy="flowctl ls calls")
     if has_ids and is_narrowed:
         raise InvalidInput("--task, --since and --before need --ran-by or --tag")
-    if has_input and not has_ids:
-        raise InvalidInput("--input, --text and --edit need call IDs")
+    if needs_ids and not has_ids:
+        raise InvalidInput("--input, --text, --edit and --alone need call IDs")
 
 
 def _replay_selected(

@@ -15,7 +15,7 @@ from flowctl.model.addresses import QueueName, socket_queue, split_queue, split_
 WAIT_PREFIX = "wait_for_"
 """Steps wait for the events of the socket `paid` at the socket `wait_for_paid`."""
 RECEIVED_FROM = "received the event of call "
-"""Precedes the ID of the event in the output of a wait; a deletion by tags follows it."""
+"""Precedes the ID of the event in the output of a wait; replays and deletions by tags follow it."""
 UNDELIVERED = "undelivered"
 """The type of the failure of an event that no wait has received in time."""
 DEFAULT_KEEP = 86_400.0
@@ -31,6 +31,11 @@ class WaitInput(Struct, frozen=True, forbid_unknown_fields=True):
         Annotated[float, Meta(ge=0, le=_LONGEST_WAIT)] | Annotated[datetime, Meta(tz=True)] | None
     ) = None
     """Seconds from the arrival of the wait, or a time."""
+
+
+def event_of(output: str) -> str:
+    """Return the ID of the event in the output of a wait; empty if it has received none."""
+    return output.partition(RECEIVED_FROM)[2].partition("\n")[0]
 
 
 def socket_pair(socket: QueueName) -> tuple[QueueName, QueueName]:

@@ -46,7 +46,7 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     or fail with a step.
     """
     is_unretried: bool = False
-    """Whether to omit the calls that were retried in their runs by new calls."""
+    """Whether to omit the calls whose work a retry, replay or restart does as a new call."""
     is_left_behind: bool = False
     """Whether to select only calls whose task or plug was removed, and that are no steps."""
     ascending: bool = False

@@ -19,6 +19,8 @@ class Skip(StrEnum):
     CANCELLED = "cancelled"
     CANVAS = "canvas"  # it is part of a canvas, whose later steps would not run
     NO_RETRY = "no_retry"  # it has failed, and no retry can continue its run
+    CLEAN_UP = "clean_up"  # a retry of a failed handler could undo its new run
+    OTHER_WORK = "other_work"  # it shares its run with the tag, but not only its work
     JOIN = "join"  # a join would pair its result with a value of another run
     REMOVED = "removed"  # its socket was removed
     NO_INPUT = "no_input"  # its input is not recorded
@@ -52,7 +54,7 @@ class ReplayPlan:
     selected: int = 0
     runs: int = 0
     calls: list[Call] = field(default_factory=list)
-    """Those to repeat, oldest first: failed ones in their run, the others as new runs."""
+    """Those to repeat, oldest first: the `retried` in their runs, the others as new runs."""
     skipped: dict[Skip, list[CallId]] = field(default_factory=lambda: defaultdict(list))
     reached: dict[str, Reached] = field(default_factory=lambda: defaultdict(Reached))
     joins: Counter[str] = field(default_factory=Counter)
@@ -60,8 +62,8 @@ class ReplayPlan:
     join_values: dict[str, list[JoinValue]] = field(default_factory=lambda: defaultdict(list))
     """By the call that they accompany."""
     warnings: list[str] = field(default_factory=list)
-    is_named: bool = False
-    """Whether the calls were given by their IDs; then the failed ones are new runs too."""
+    retried: set[str] = field(default_factory=set)
+    """The failures among `calls` that are retried."""
 
 
 def retry_id(call_id: str) -> CallId:

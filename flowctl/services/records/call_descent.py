@@ -8,6 +8,7 @@ for the later steps of a pipeline.
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence, Set
+from itertools import batched
 
 from msgspec import structs
 
@@ -21,6 +22,8 @@ from flowctl.services.control import Control
 lazy from flowctl.planning import passed_tags, tagged_calls
 lazy from flowctl.planning.descent import OF_TAGS, Descent, Wiring
 lazy from flowctl.services.networks import renamed_queues
+
+_RUNS_PER_QUERY = 500
 
 
 def of_calls(control: Control, run_calls: Sequence[Call]) -> Descent:
@@ -130,3 +133,25 @@ def other_tags(control: Control, selector: Selector, selected: Sequence[Call]) -
         others.update(tagged_calls.other_tags(tags, selector))
 
     return sorted(others)
+
+
+def with_other_work(control: Control, selector: Selector, selected: Sequence[Call]) -> set[str]:
+    """Return the calls that a selector matches by their runs, but that serve other tags.
+
+    For example, a task has sent a call for each order. For `order=12`, these are that task and the
+    calls of all other orders.
+    """
+    by_run = tagged_calls.by_run(selected if selector else ())
+    others: set[str] = set()
+    pages = map(control.store.tags.receivers_in, batched(by_run, _RUNS_PER_QUERY, strict=False))
+    for run_id, receivers in (pair for page in pages for pair in page.items()):
+        if not (other_receivers := tagged_calls.other_receivers(receivers, selector)):
+            continue
+
+        run_calls = control.store.traffic.calls.run(RunId(run_id))
+        with_steps = [*receivers, *passed_tags.certain(passed_tags.passed(run_calls, receivers))]
+        tagged = find_tagged(control, run_calls, with_steps, dict.fromkeys(selector, frozenset()))
+        shared = of_calls(control, run_calls).ancestors(other_receivers, OF_TAGS)
+        own = (tagged or frozenset()).difference(shared)
+        others.update(call.id for call in by_run[run_id] if call.id not in own)
+    return others

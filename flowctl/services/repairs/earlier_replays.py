@@ -54,8 +54,6 @@ def replay_warning(control: Control, calls: Sequence[Call]) -> str:
     runs = of_calls(control, calls)
     warnings = [warning(control, calls, runs)]
     warnings += [_repair_warning(control, call) for call in calls if call.id not in runs]
-    warnings += [clean_up_advice(control, call) for call in calls]
-    warnings += [_events_warning(control, call) for call in calls]
     return "; ".join(filter(None, dict.fromkeys(warnings)))
 
 
@@ -65,12 +63,6 @@ def _repair_warning(control: Control, call: Call) -> str:
         for row in control.store.traffic.settlements.live_repairs(call.run_id):
             if call.id in (row.call_id, call.run_id):
                 return f"call {row.call_id[:12]} was already {row.kind}; this repeats its work"
-    return ""
-
-
-def _events_warning(control: Control, call: Call) -> str:
-    with suppress(StateDenied):  # an account that may only call
-        return control.store.traffic.restarts.describe_used_events(call.run_id, call.id)
     return ""
 
 

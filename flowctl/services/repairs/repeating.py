@@ -53,36 +53,18 @@ class Repeat(Struct, frozen=True, kw_only=True):
     run_id: RunId
     queue: QueueName = NO_QUEUE
     """For a retry, the queue that receives the call."""
-    ends_before: tuple[str, ...] = ()
-    """For a replay, the sockets of the gathers and joins around the call; they do not run again."""
-    is_step: bool = False
-    """For a replay, whether the call is a step of a composition or canvas, and now runs alone."""
     has_hidden_link: bool = False
     """Whether its input, from the record, lacks the secret part of the link of an approval."""
 
     @property
+    def is_retry(self) -> bool:
+        """Whether it continues the run of the old call."""
+        return self.run_id == self.old.run_id
+
+    @property
     def notes(self) -> list[str]:
         """What the user may not expect."""
-        notes = [
-            f"{socket} does not run again: replay the call that its values descend from"
-            for socket in self.ends_before
-        ]
-
-        if self.is_step:
-            alone = f"{self.old.socket} runs alone, without the later steps of its composition"
-            if self.old.status is CallStatus.FAILED and not self.old.is_caught:
-                notes.append(
-                    f"{alone}; its run stays failed, and a replay of that run would "
-                    f"repeat this step: flowctl errors rm {self.old.id} gives the run up"
-                )
-            else:
-                notes.append(f"{alone}; to repeat all steps: flowctl replay {self.old.run_id}")
-
-        if self.old.status not in TERMINAL:
-            remedy = f"to end it: flowctl cancel --run {self.old.run_id}"
-            notes.append(f"call {self.old.id} has not ended, so both will run; {remedy}")
-
-        return [*notes, _HIDDEN_LINK_WARNING] if self.has_hidden_link else notes
+        return [_HIDDEN_LINK_WARNING] if self.has_hidden_link else []
 
 
 def read_input(control: Control, call: Call, remedy: str = _GIVE_INPUT) -> Value:

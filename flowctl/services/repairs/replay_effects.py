@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence, Set
 from typing import NamedTuple
 
 from flowctl.model.addresses import address_of, has_socket
+from flowctl.model.calls.awaited_events import WAIT_PREFIX
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import JOINED_BY
 from flowctl.model.calls.replay_plans import JoinValue, Reached
@@ -19,6 +20,7 @@ from flowctl.services.control import Control
 lazy from flowctl.services.networks import renamed_queues
 
 _RUNS_PER_BATCH = 200
+_WITHOUT_RESULT = (CallStatus.FAILED, CallStatus.CANCELLED)
 
 
 class RunBatch(NamedTuple):
@@ -83,9 +85,11 @@ class Followers:
     def __init__(self) -> None:
         self.by_socket: dict[str, Reached] = defaultdict(Reached)
         self.keyed: dict[str, str] = {}
-        """The `RunBatch.origins` of the calls that a function sent with a key."""
+        """The `RunBatch.origins` of the calls that a function sent with a key, which stays used."""
         self.unfinished: dict[str, str] = {}
         """The `RunBatch.origins` of the other calls, if they have not ended."""
+        self.failed_clean_ups: dict[str, str] = {}
+        """The `RunBatch.origins` of the handlers, and their steps, that have failed."""
         self._counted_calls: set[str] = set()
         self._counted_runs: dict[str, set[str]] = defaultdict(set)
 
@@ -96,7 +100,9 @@ class Followers:
             if not is_follower or call.id in self._counted_calls:
                 continue
             self._count(call)
-            if batch.descent.has_key(call.id):
+            if call.status is CallStatus.FAILED and call.is_clean_up_step:
+                self.failed_clean_ups[call.id] = batch.origins[call.id]
+            elif call.status not in _WITHOUT_RESULT and batch.descent.has_key(call.id):
                 self.keyed[call.id] = batch.origins[call.id]
             elif call.status not in TERMINAL:
                 self.unfinished[call.id] = batch.origins[call.id]
@@ -156,3 +162,24 @@ class JoinEffects:
             else:
                 incomplete_joins[socket] += 1
         return values_by_call, incomplete_joins
+
+
+def with_failed_clean_ups(
+    control: Control, followers: Followers, calls: Sequence[Call]
+) -> dict[str, str]:
+    """Return a failed clean-up that can still be retried, for the calls that one follows from."""
+    clean_ups = {origin: id_ for id_, origin in followers.failed_clean_ups.items()}
+    run_ids = {call.run_id for call in calls if call.id in clean_ups}
+    restarts = control.store.traffic.restarts
+    return {
+        followers.failed_clean_ups[id_]: id_
+        for run_id in sorted(run_ids)
+        for id_ in restarts.failed_clean_ups(run_id)
+        if id_ in followers.failed_clean_ups
+    }
+
+
+def refuse_older_daemons(control: Control, followers: Followers, replayed: Sequence[Call]) -> None:
+    """Refuse new runs that older workers would let wait for events that were received already."""
+    if replayed and any(f".{WAIT_PREFIX}" in socket for socket in followers.by_socket):
+        control.store.fleet.refuse_older_daemons("the replay of a run that has waited for events")

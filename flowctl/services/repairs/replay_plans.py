@@ -15,21 +15,26 @@ from flowctl.errors import InvalidInput, Refused
 from flowctl.model.addresses import has_socket
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.replay_plans import ReplayPlan, Skip, repeat_id
 from flowctl.model.networks.flow import Processor, Track
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.descent import CAUSED, Link
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.services.repairs.replay_effects import Followers, JoinEffects, RunBatch, read_runs
+from flowctl.services.repairs.replay_effects import (
+    Followers,
+    JoinEffects,
+    RunBatch,
+    read_runs,
+    refuse_older_daemons,
+    with_failed_clean_ups,
+)
 from flowctl.state.calls.settlements import Repair, Settlement
 lazy from flowctl.services.records import call_descent, call_pages, call_selectors
 lazy from flowctl.services.repairs import (
     earlier_replays,
     handled_failures,
     repeat_events,
-    replays,
     reported_failures,
     retry_checks,
 )
@@ -47,7 +52,9 @@ def plan(control: Control, call_filter: CallFilter) -> ReplayPlan:
         NotFound: the filter selects no call.
         Refused: the filter selects more than `MOST_CALLS`.
     """
-    selected = _select(control, call_filter)
+    matching = _select(control, call_filter)
+    of_others = call_descent.with_other_work(control, call_filter.tags, matching)
+    selected = [call for call in matching if call.id not in of_others]
     processors = [
         processor
         for processor in control.store.flows.processors()
@@ -65,51 +72,31 @@ def plan(control: Control, call_filter: CallFilter) -> ReplayPlan:
 
     remaining = [call for call in selected if call.id not in redundant.skips]
     skips = redundant.skips | _unrepeatable(control, remaining, call_filter, joins.mispaired_ids())
+    finished = [c for c in remaining if c.id not in skips and c.status is not CallStatus.FAILED]
+    undoing = with_failed_clean_ups(control, followers, finished)
+    skips |= {call.id: Skip.CLEAN_UP for call in finished if call.id in undoing}
     skips |= redundant.following_replays([call for call in remaining if call.id not in skips])
+    skips |= dict.fromkeys(of_others, Skip.OTHER_WORK)
+
     planned = ReplayPlan(
-        selected=len(selected), runs=_count_runs(selected), reached=followers.by_socket
+        selected=len(matching), runs=_count_runs(matching), reached=followers.by_socket
     )
-    for call in selected:
+    for call in matching:
         if call.id in skips:
             planned.skipped[skips[call.id]].append(call.id)
         else:
             planned.calls.append(call)
-    as_new_runs = {call.id for call in planned.calls if call.status is not CallStatus.FAILED}
-    planned.join_values, planned.joins = joins.of_replays(as_new_runs)
+
+    planned.retried = {call.id for call in planned.calls if call.status is CallStatus.FAILED}
+    as_new_runs = [call for call in planned.calls if call.id not in planned.retried]
+    refuse_older_daemons(control, followers, as_new_runs)
+    planned.join_values, planned.joins = joins.of_replays({call.id for call in as_new_runs})
     planned.warnings = [
         *_version_warnings(processors, call_filter, planned, redundant.has_own_calls),
         *filter(None, [handled_failures.retry_warning(control, planned.calls)]),
         *_follower_warnings(followers, planned.calls),
-        *_tag_warnings(control, call_filter, planned.calls),
     ]
     return planned
-
-
-def plan_named(control: Control, named: Sequence[Call], edited: Payload | None) -> ReplayPlan:
-    """Return the plan for calls that are given by their IDs: each runs again as a new run.
-
-    Raises:
-        NotFound: the socket of a call is gone.
-        Refused: a call cannot run again, or its input is needed but not on record.
-    """
-    for call in named:
-        replays.prepare_replay(control, call, edited)
-
-    followers = Followers()
-    for batch in read_runs(control, named):
-        followers.add(batch)
-
-    steps = control.store.traffic.calls.find_steps([call for call in named if not call.is_handler])
-    warning = f"{plural(len(steps), 'step')} would run without the later steps of the composition"
-
-    return ReplayPlan(
-        selected=len(named),
-        runs=_count_runs(named),
-        calls=list(named),
-        reached=followers.by_socket,
-        warnings=[warning] if steps else [],
-        is_named=True,
-    )
 
 
 def _select(control: Control, call_filter: CallFilter) -> list[Call]:
@@ -277,13 +264,3 @@ def _follower_warnings(followers: Followers, replayed: Sequence[Call]) -> Iterat
     for origins, text in ((followers.keyed, keyed), (followers.unfinished, unfinished)):
         if ids := [id_[:12] for id_, origin_id in origins.items() if origin_id in replayed_ids]:
             yield f"{plural(len(ids), 'call')} that followed ({first_of(ids)}): {text}"
-
-
-def _tag_warnings(
-    control: Control, call_filter: CallFilter, replayed: Sequence[Call]
-) -> Iterator[str]:
-    if other_tags := call_descent.other_tags(control, call_filter.tags, replayed):
-        yield (
-            f"this also repeats the work of {first_of(other_tags)}, which is in the same run; "
-            "to repeat only one call, give its ID"
-        )

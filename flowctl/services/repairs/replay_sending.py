@@ -4,30 +4,32 @@ Failed calls are retried within their runs, and the other calls are sent as new 
 new call is derived from the old ID, so a call that is sent twice runs once.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
-from msgspec import Raw
-from msgspec.structs import replace
-
-from flowctl.base import decoding
 from flowctl.base.text.formatting import plural
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import NOT_DUE, Message, Outgoing
-from flowctl.model.calls.replay_plans import JoinValue, ReplayPlan
-from flowctl.model.calls.values import Value
+from flowctl.model.calls.messages import NOT_DUE, Message, Payload
+from flowctl.model.calls.replay_plans import ReplayPlan
+from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.cluster.access import Right
-from flowctl.model.ids import CallId, child_call_id
-from flowctl.model.networks.collectors import Collector
+from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from flowctl.services.repairs.plans import Progress, ignore_progress
 from flowctl.services.repairs.repeating import Repeat
-lazy from flowctl.services.calls import schedules
-lazy from flowctl.services.queues import queues
+lazy from flowctl.services.calls import cancellations, schedules
 lazy from flowctl.services.records import call_changes, call_descent, call_pages
-lazy from flowctl.services.repairs import repeat_events, repeating, reported_failures, retrying
+lazy from flowctl.services.repairs import (
+    earlier_replays,
+    removed_failures,
+    repeat_events,
+    repeating,
+    replayed_joins,
+    replays,
+    reported_failures,
+    retrying,
+)
 
 _MESSAGES_PER_BATCH = 200
 """Fewer are sent at once if they are large."""
@@ -68,7 +70,24 @@ def carry_out(
             result = f"{plural(len(sent), 'call')} replayed"
             call_changes.record(control, "replay", "flowctl replay", sent, "", result)
 
+    _end_replaced_runs(control, [repeat.old for repeat in new_runs])
     return retries + new_runs
+
+
+def carry_out_named(
+    control: Control, planned: ReplayPlan, edited: Payload | None, progress: Progress
+) -> list[Repeat]:
+    """Carry out `named_replays.plan`; raises as `carry_out` does."""
+    repeats: list[Repeat] = []
+    for done, call in enumerate(planned.calls, 1):
+        if call.id in planned.retried:
+            repeats += retrying.retry(control, [call], edited)
+        else:
+            values = planned.join_values.get(call.id, ())
+            repeats.append(replays.replay(control, call.id, edited, values))
+            _end_replaced_runs(control, [call])
+        progress(done, len(planned.calls))
+    return repeats
 
 
 def _retry(control: Control, failed: Sequence[Call]) -> list[Repeat]:
@@ -98,63 +117,35 @@ def _send_as_new_runs(
             due = due_times.get(call.id, NOT_DUE)
             message = repeating.new_message(control, call, value, due, once=True)
             # A join that also gets its other values runs again.
-            ends = _gathers(collectors) if call.id in planned.join_values else collectors
+            ends = (
+                replayed_joins.gathers(collectors) if call.id in planned.join_values else collectors
+            )
             sends.append((call, repeating.with_late_tickets(message, ends)))
 
     messages = [message for _, message in sends]
     # Tags and join values first, since no later plan sends a call again that has run.
     call_descent.inherit_tags(control, {CallId(new.id): old for old, new in sends}, socket)
-    _send_join_values(control, planned, messages)
+    replayed_joins.send(control, planned.join_values, messages)
     repeating.send_replays(control, socket, messages)
 
     return [repeating.repeat_of(old, new) for old, new in sends]
 
 
-def _gathers(collectors: Iterable[Collector]) -> list[Collector]:
-    return [collector for collector in collectors if collector.generator]
+def _end_replaced_runs(control: Control, replayed: Sequence[Call]) -> None:
+    """Cancel the runs that are replayed whole, if these only wait for the retries of failures.
 
+    A gather or join would wait there for ever, and keep those failures listed.
+    """
+    traffic = control.store.traffic
+    states = traffic.runs.states(call.id for call in replayed if str(call.id) == call.run_id)
 
-def _send_join_values(control: Control, planned: ReplayPlan, starts: Iterable[Message]) -> None:
-    """Send the other arguments of joins into the runs that these messages will start."""
-    values = [
-        (start, value) for start in starts for value in planned.join_values.get(start.replays, ())
-    ]
-    if not values:
-        return
-    ids = [value.recorded_in for _, value in values]
-    for batch in control.store.traffic.calls.input_batches(ids):
-        _send_recorded_values(control, values[batch])
+    def is_replaced(state: RunState) -> bool:
+        if not state.awaited or state.open != state.count(RunStatus.JOIN):
+            return False
+        failed = traffic.calls.with_status(state.id, [CallStatus.FAILED])
+        return len(earlier_replays.of_calls(control, failed)) == len(failed)
 
-
-def _send_recorded_values(control: Control, values: Sequence[tuple[Message, JoinValue]]) -> None:
-    inputs = control.store.traffic.calls.inputs([value.recorded_in for _, value in values])
-    sockets_by_queue = {value.plug.queue: value.socket for _, value in values}
-    gathers_by_queue = {
-        queue: _gathers(repeating.collectors_around(control, socket))
-        for queue, socket in sockets_by_queue.items()
-    }
-
-    outgoing = []
-    for start, value in values:
-        plug = value.plug
-        if body := _named_arguments(inputs.get(value.recorded_in)).get(plug.spec.argument):
-            message = start.child(
-                child_call_id(start.id, f"{plug.queue} again", 0),
-                Value(bytes(body)),
-                plug=plug.name,
-                argument=plug.spec.argument,
-                sent_at=control.clock.now(),
-            )
-            # No call has sent the message, so no call counts it among its outputs.
-            message = replace(message, parent="", keyed=True)
-            message = repeating.with_late_tickets(message, gathers_by_queue[plug.queue])
-            outgoing.append(Outgoing(queue=plug.queue, message=message))
-
-    queues.ensure(control, sorted(sockets_by_queue))
-    control.broker.publish(outgoing)
-
-
-def _named_arguments(recorded_input: Value | None) -> dict[str, Raw]:
-    if recorded_input and recorded_input.content_type == ARGUMENTS:
-        return decoding.decode(recorded_input.body, dict[str, Raw])
-    return {}
+    if run_ids := [state.id for state in states.values() if is_replaced(state)]:
+        for run_id in run_ids:
+            cancellations.request_run(control, run_id)
+        removed_failures.cancel_in_runs(control, run_ids)

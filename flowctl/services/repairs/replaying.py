@@ -10,7 +10,7 @@ from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.services.control import Control
 from flowctl.services.repairs.plans import Progress, Repaired, RepairPlan, Skipped
 lazy from flowctl.services.calls import calls
-lazy from flowctl.services.repairs import earlier_replays, replay_plans, replay_sending, replays
+lazy from flowctl.services.repairs import named_replays, replay_plans, replay_sending
 
 
 @dataclass(frozen=True)
@@ -19,21 +19,18 @@ class Replay:
 
     names: Sequence[str]
     edited: Payload | None = None
+    alone: bool = False
+    """Whether a call may run without the rest of its composition, gather or join."""
 
     def prepare(self, control: Control, planned: RepairPlan) -> None:
         """Refuse calls that cannot run again."""
         named = [calls.find(control, name) for name in self.names]
-        effects = replay_plans.plan_named(control, named, self.edited)
-        if warning := earlier_replays.replay_warning(control, named):
-            effects.warnings.append(warning)
-        _take(control, planned, effects)
+        _take(control, planned, named_replays.plan(control, named, self.edited, alone=self.alone))
 
     def apply(self, control: Control, planned: RepairPlan, progress: Progress) -> Repaired:
         """Send the calls."""
-        repeats = []
-        for call in planned.calls:
-            repeats.append(replays.replay(control, call.id, self.edited))
-            progress(len(repeats), len(planned.calls))
+        effects = planned.replay_effects()
+        repeats = replay_sending.carry_out_named(control, effects, self.edited, progress)
         return Repaired(len(repeats), repeats)
 
 

@@ -1,27 +1,29 @@
-"""Replays a call: runs it again as a new run, which refers to the old run.
+"""Runs a call again as a new run, which refers to the old run.
 
-`retrying.py` runs a failed call again within its run, and `replay_plans.py` plans the replay
-of many calls.
+`named_replays.py` decides first whether that is safe, or whether a retry continues the old run.
 """
 
 from collections.abc import Sequence
 
 from msgspec import structs
 
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import (
     Denied,
     NotFound,
     Refused,
 )
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import Canvas, Composed
+from flowctl.model.calls.canvas import Canvas, Composed, node_id
 from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.pointers import read_pointer
+from flowctl.model.calls.replay_plans import JoinValue
 from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
-from flowctl.model.states import CallStatus
+from flowctl.model.states import TERMINAL
 from flowctl.services.control import Control
 from flowctl.services.repairs.repeating import Repeat
 from flowctl.services.repairs.reported_failures import Advice
@@ -32,11 +34,17 @@ lazy from flowctl.services.repairs import (
     earlier_replays,
     repeating,
     replaced_inputs,
+    replayed_joins,
     reported_failures,
 )
 
 
-def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat:
+def replay(
+    control: Control,
+    name: str,
+    edited: Payload | None = None,
+    join_values: Sequence[JoinValue] = (),
+) -> Repeat:
     """Run a call again as a new run, with the same or another input.
 
     Raises:
@@ -50,18 +58,54 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     target, value = prepare_replay(control, old, edited)
     if isinstance(target, Canvas):
         return _replay_composition(control, old, target, value)
-    return _replay_call(control, old, target, value)
+    return _replay_call(control, old, target, value, join_values)
 
 
-def _replay_call(control: Control, old: Call, socket: Socket, value: Value) -> Repeat:
+def _replay_call(
+    control: Control, old: Call, socket: Socket, value: Value, join_values: Sequence[JoinValue]
+) -> Repeat:
     message = repeating.new_message(control, old, value, schedules.due_of(control, old))
-    call_id = message.id
-    call_descent.inherit_tags(control, {call_id: old}, socket)
     around = repeating.collectors_around(control, socket)
-    repeating.send_replays(control, socket, [repeating.with_late_tickets(message, around)])
-    ends = tuple(collector.socket for collector in around)
-    is_step = not old.is_handler and bool(control.store.traffic.calls.find_steps([old]))
-    return structs.replace(repeating.repeat_of(old, message), ends_before=ends, is_step=is_step)
+    ends = replayed_joins.gathers(around) if join_values else around
+    message = repeating.with_late_tickets(message, ends)
+
+    call_descent.inherit_tags(control, {message.id: old}, socket)
+    replayed_joins.send(control, {old.id: join_values}, [message])
+    repeating.send_replays(control, socket, [message])
+    return repeating.repeat_of(old, message)
+
+
+def left_out(control: Control, old: Call, *, has_join_values: bool = False) -> str:
+    """Return what would not follow from a call in a new run; empty if all would."""
+    if str(old.id) == old.run_id or old.is_handler or repeating.is_canvas_pattern(old):
+        return ""
+
+    calls = control.store.traffic.calls
+    # The later rounds of a loop follow from each round, which so stands for the first.
+    loops = [first for first in calls.find([old.parent]) if first.socket == old.socket]
+    first = loops[0] if loops and _is_round(control, old) else old
+    if calls.find_steps([first]):
+        return "the rest of its composition"
+
+    network, name = renamed_queues.present_sockets(control, [old])[old.id]
+    around = repeating.collectors_around(control, control.store.flows.socket(name, network))
+    ends = replayed_joins.gathers(around) if has_join_values else around
+    return first_of([collector.socket for collector in ends])
+
+
+def _is_round(control: Control, step: Call) -> bool:
+    """Return whether a step at the socket of its parent is a round of a loop.
+
+    It is not if a task returns itself before other steps, or maps over itself.
+    """
+    pointer = read_pointer(step.canvas)
+    if pointer is None or not pointer.path:
+        return pointer is not None
+
+    *pattern, index = pointer.path
+    before, after = (node_id(pointer.canvas, (*pattern, index + offset)) for offset in (-1, 1))
+    neighbours = control.store.traffic.calls.find([before, after])
+    return not any(call.id == after or call.socket == step.socket for call in neighbours)
 
 
 def prepare_replay(
@@ -69,8 +113,11 @@ def prepare_replay(
 ) -> tuple[Socket | Canvas, Value]:
     """Return where `replay` sends a call, and its input, or raise as it does; change nothing."""
     target = _replay_target(control, old, is_edited=edited is not None)
-    if old.status in (CallStatus.RUNNING, CallStatus.RECEIVED) and edited is None:
-        raise Refused(f"call {old.id} is {old.status}", remedy="wait until it has ended")
+    if old.status not in TERMINAL:
+        raise Refused(
+            f"call {old.id} is {old.status}, so its work would be done twice",
+            remedy=f"wait until it has ended, or end it: flowctl cancel {old.id[:12]}",
+        )
     if isinstance(target, Canvas):  # the arguments are part of a composition
         return target, NULL
     edited = edited and replaced_inputs.prepare(control, [old], edited)
@@ -107,9 +154,10 @@ def _replay_command(control: Control, name: str) -> str:
             control.store.traffic.calls.without_input([old.id])
         )
         _replay_target(control, old, is_edited=needs_input)
+        alone = " --alone" if left_out(control, old) else ""
     except NotFound, Refused, Denied:
         return ""
-    return f"flowctl replay {old.id[:12]}" + (" --input JSON" if needs_input else "")
+    return f"flowctl replay {old.id[:12]}{alone}" + (" --input JSON" if needs_input else "")
 
 
 def replay_advice(control: Control, call: Call, replay_id: str, effect: str) -> Advice:

@@ -36,7 +36,12 @@ def plan(control: Control, ids: Sequence[CallId]) -> RestartPlan:
             remedy="use an account with the right `send`",
         )
     with needing_database(control, _SUBJECT):
-        return control.store.traffic.restarts.plan(ids)
+        planned = control.store.traffic.restarts.plan(ids)
+        if planned.inherits_events:
+            control.store.fleet.refuse_older_daemons(
+                "the restart of a run that has waited for events"
+            )
+        return planned
 
 
 def restart(

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Collection, Sequence
 
 from flowctl.model.addresses import processor_of
-from flowctl.model.calls.awaited_events import RECEIVED_FROM
+from flowctl.model.calls.awaited_events import event_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.pointers import Path, read_pointer
 from flowctl.model.networks.nodes import ProcessorType
@@ -43,6 +43,6 @@ def received_events(control: Control, calls: Sequence[Call]) -> dict[str, Call]:
     for id_, (network, socket) in renamed_queues.present_sockets(control, calls).items():
         if (network, processor_of(socket)) in of_events:
             # The decision that has matched both is deleted soon; only the output names the event.
-            event_id = records.get(id_).output.partition(RECEIVED_FROM)[2].partition("\n")[0]
+            event_id = event_of(records.get(id_).output)
             events |= {str(id_): event for event in records.find([event_id])}
     return events

@@ -28,8 +28,11 @@ def failed(control: Control, name: str) -> list[Call]:
         Refused: it has none.
     """
     state = run_states.read(control, name)
-    which = failed_calls.Choice(filter=CallFilter(run_id=state.id, limit=_MOST))
-    calls = failed_calls.failures(control, which) + failed_calls.interrupted_retries(control, state)
+    which = failed_calls.Choice(filter=CallFilter(run_id=state.id, limit=_MOST), repeated=True)
+    # The replayed ones stay, so that the answer names their replay.
+    calls = failed_calls.not_retried(
+        control, failed_calls.failures(control, which)
+    ) + failed_calls.interrupted_retries(control, state)
     if not calls:
         raise Refused(
             f"run {state.id[:12]} has no failed call to retry: its status is {state.status}",

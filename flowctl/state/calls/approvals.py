@@ -50,7 +50,7 @@ from flowctl.state.db.traffic_tables import (
     TimerRow,
 )
 from flowctl.state.records.tags import runs_tagged
-lazy from flowctl.state.calls import event_matching
+lazy from flowctl.state.calls import event_matching, inherited_events
 
 MOST_RELEASED = 500
 """Calls that one transaction releases."""
@@ -166,6 +166,11 @@ class Approvals(Repository):
     def decisions(self, ids: Collection[str]) -> dict[CallId, Decision]:
         """Return the decisions about these calls; they are kept for a while after a call's end."""
         return _decisions(self.database, ids)
+
+    @reading
+    def earlier_waits(self, waits: Sequence[HeldCall]) -> dict[str, CallId]:
+        """See `inherited_events.earlier_waits`."""
+        return inherited_events.earlier_waits(self.database, waits)
 
     @reading
     def undecided(self, socket: QueueName, tags: Selector, run_id: str, limit: int) -> list[CallId]:
@@ -360,6 +365,19 @@ def _hold(database: Database, requests: Sequence[ApprovalRequest]) -> None:
     for chunk in chunks_by_size(rows, WITH_INPUT.index("input")):
         upsert(database, "call", WITH_INPUT, chunk, OUTCOME)
     put(database, [(request.record.id, sent) for request in requests for sent in request.outgoing])
+
+    if waits := [call for call, _ in held if call.reason is HoldReason.EVENT]:
+        inherited = (
+            Decision(
+                call_id=id_,
+                verdict=Verdict.RECEIVED,
+                who="",
+                comment=event,
+                at=database.clock.now(),
+            )
+            for id_, event in sorted(inherited_events.find(database, waits).items())
+        )
+        insert_new(database, "decision", _COLUMNS, list(map(_row, inherited)))
 
     names = [(call.socket, call.partition) for call, _ in held if call.partition]
     event_matching.match(database, names)

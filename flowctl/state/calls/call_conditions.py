@@ -8,7 +8,7 @@ Listings of failures omit the calls that only repeat the failure of a step of th
 from collections import defaultdict
 from typing import Any
 
-from peewee import SQL, Case
+from peewee import SQL, Case, fn
 
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.call_queries import CallFilter
@@ -23,6 +23,7 @@ from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
     IS_UNRUN,
     CallRow,
+    ParkedMessageRow,
 )
 from flowctl.state.db.unsettled_calls import is_repeated
 from flowctl.state.networks.name_changes import calls_under_all_names
@@ -62,7 +63,8 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
     if call_filter.text:
         where.append(_mentions(call_filter.text))
     if call_filter.is_unretried:
-        where.append(~is_repeated())
+        # While its dead letter waits, as a gather does for it, a repeated failure is still listed.
+        where.append(~is_repeated() | _has_parked_message())
     if call_filter.is_left_behind:
         # The composition of a step fails or stays open, which shows already.
         where += [SQL(IS_UNRUN), CallRow.error.startswith(f"{REMOVED}:"), CallRow.canvas == ""]
@@ -135,6 +137,11 @@ def _own_work(call_filter: CallFilter) -> list[Any]:
         return []
     is_failed = call_filter.status == (CallStatus.FAILED,)
     return [~NEEDS_NO_ATTENTION if is_failed else former_records.NOT_RELAY]
+
+
+def _has_parked_message() -> Any:
+    row = ParkedMessageRow
+    return fn.EXISTS(row.select(SQL("1")).where(row.message_id == CallRow.id))
 
 
 def _ran_by(call_filter: CallFilter) -> list[Any]:

@@ -7,16 +7,15 @@ from typing import Any, NamedTuple
 from peewee import SQL
 
 from flowctl.base.text.formatting import first_of
-from flowctl.model.addresses import processor_of
 from flowctl.model.calls.awaited_events import WAIT_PREFIX
 from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.descent import Placed
 from flowctl.state.calls import call_ancestry
+from flowctl.state.calls.call_ancestry import Ancestry
 from flowctl.state.calls.call_conditions import NEEDS_NO_ATTENTION
 from flowctl.state.calls.dropped import find_cancelled_scopes
 from flowctl.state.calls.reused_keys import next_id
@@ -119,7 +118,7 @@ class FailedWork:
 
     def _replays(self, work: Work) -> list[CallId]:
         """Return the first calls of the runs that do what this work has left undone."""
-        ancestry = call_ancestry.read(self.database, *_is_lost_in(work.run_id))
+        ancestry = call_ancestry.read(self.database, *is_lost_in(work.run_id))
         lost = [
             record.id
             for record in ancestry.calls
@@ -156,7 +155,7 @@ class FailedWork:
 
     def _has_cancelled_non_step(self, run_id: RunId) -> bool:
         """Return whether a call has ended without a result that no composition can omit."""
-        where = *_is_lost_in(run_id), CallRow.canvas == "", CallRow.socket.contains(".")
+        where = *is_lost_in(run_id), CallRow.canvas == "", CallRow.socket.contains(".")
         return bool(select(self.database, [CallRow.id], *where, limit=1))
 
     def _failures(self, run_id: RunId) -> list[_Failure]:
@@ -188,12 +187,9 @@ class FailedWork:
         if not work.is_whole_run:
             return Replaced(list(work.calls), [])
 
-        ancestry = call_ancestry.read(
-            self.database, *_is_lost_in(work.run_id), CallRow.canvas == ""
-        )
+        ancestry = call_ancestry.read(self.database, *is_lost_in(work.run_id), CallRow.canvas == "")
         lost = ancestry.calls
-        keyed = {record.id: record.status for record in lost if ancestry.descent.has_key(record.id)}
-        failed_keys = {send.calls[0] for send in self._unsuccessful_sends(work.run_id, keyed)}
+        failed_keys = self.failed_keys(work.run_id, ancestry)
 
         def runs_again(record: Placed) -> bool:
             return failed_keys.issuperset(
@@ -204,6 +200,11 @@ class FailedWork:
         failures = [record.id for record in repeated if record.status is CallStatus.FAILED]
         inner_keys = [record.id for record in repeated if record.id in failed_keys]
         return Replaced(sorted({*work.calls, *failures}), inner_keys)
+
+    def failed_keys(self, run_id: RunId, lost: Ancestry) -> set[CallId]:
+        """Return the calls with keys among these whose work no retry in their run has done."""
+        keyed = {call.id: call.status for call in lost.calls if lost.descent.has_key(call.id)}
+        return {send.calls[0] for send in self._unsuccessful_sends(run_id, keyed)}
 
     def describe_used_up(self, work: Work) -> Iterator[str]:
         """Yield a warning for each thing that the former run has done, and that is for once."""
@@ -236,41 +237,14 @@ class FailedWork:
                 f"and has succeeded in run {work.run_id}"
             )
 
-        if warning := self.describe_used_events(work.run_id, CallId(work.run_id)):
-            yield warning
-
-    def describe_used_events(self, run_id: RunId, call_id: CallId) -> str:
-        """Return a warning if a repeat of a call would wait for events again; else nothing."""
-        # Only the output tells a timeout from an event, and it is hidden from some accounts.
-        ancestry = call_ancestry.read(
-            self.database,
-            CallRow.run_id == run_id,
-            CallRow.status == CallStatus.FINISHED,
-            CallRow.socket.contains(f".{WAIT_PREFIX}"),
-        )
-        if not (waits := ancestry.calls):
-            return ""
-
-        of_events = {
-            (processor.network, processor.name)
-            for processor in flow_queries.processors(self.database)
-            if processor.spec.type is ProcessorType.EVENT
-        }
-        if not any(
-            step == call_id
-            for wait in waits
-            if (wait.network, processor_of(wait.socket)) in of_events
-            for step in ancestry.path(wait.id)
-        ):
-            return ""
-
-        return (
-            f"the new run waits again, and gets no event that run {run_id} has received; "
-            "send such events again, with other keys"
-        )
+    def has_waited(self, run_id: RunId) -> bool:
+        """Return whether a wait for an event has ended in a run."""
+        where = CallRow.run_id == run_id, CallRow.status == CallStatus.FINISHED
+        is_wait = CallRow.socket.contains(f".{WAIT_PREFIX}")
+        return bool(select(self.database, [CallRow.id], *where, is_wait, limit=1))
 
 
-def _is_lost_in(run_id: RunId) -> tuple[Any, ...]:
+def is_lost_in(run_id: RunId) -> tuple[Any, ...]:
     """Return the conditions for the calls of a run that have ended without a result."""
     return CallRow.run_id == run_id, SQL(IS_UNFINISHED), CallRow.status.in_(_WITHOUT_RESULT)
 

@@ -15,6 +15,7 @@ from flowctl.state.calls.call_conditions import NEEDS_NO_ATTENTION
 from flowctl.state.db.database import Repository, reading
 from flowctl.state.db.rows import select
 from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallRow
+from flowctl.state.db.unsettled_calls import is_repeated
 
 MOST_READ = 5000
 """Records that one reading examines."""
@@ -43,12 +44,12 @@ class RecentFailures(Repository):
 
     @reading
     def failed(self, network: str, since: datetime) -> list[TaskCalls]:
-        """Return the newest `MOST_READ` failures since a time that are not caught or expected."""
+        """Return the newest `MOST_READ` failures since a time that still need attention."""
         # Monitors read this every second, and the full query is slow to generate.
         is_recent = SQL("status = 'failed'"), CallRow.finished_at >= since
         if not select(self.database, [CallRow.id], *is_recent, limit=1):
             return []
-        where = [*is_recent, ~NEEDS_NO_ATTENTION]
+        where = [*is_recent, ~NEEDS_NO_ATTENTION, ~is_repeated()]
         return self._by_socket(network, where, CallRow.finished_at, MOST_READ)
 
     @reading

@@ -3,7 +3,7 @@
 The new ID follows from the former one (`reused_keys.py`), so two senders who see the same failure
 send the same call. `plan` only reads. After the checks of the send, one transaction settles the
 failure, cancels the former work, renews the keys, and stores the new call. The former records stay,
-but no retry can run them beside the new call.
+but their dead letters go, and no retry can run them beside the new call.
 
 The keys of failed calls within the run are renewed too. A call with a key that has succeeded does
 not run again, so the failures of the calls that it has sent stay open.
@@ -16,14 +16,15 @@ from flowctl.errors import Refused
 from flowctl.model.calls.tags import Tag
 from flowctl.model.ids import CallId, RunId, alone
 from flowctl.planning.tagged_calls import has_several_values
-from flowctl.state.calls import call_ancestry
+from flowctl.state.calls import call_ancestry, redone_failures
 from flowctl.state.calls.call_rows import list_calls, lock_records
 from flowctl.state.calls.canvas_closing import Closing
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, LockedCanvas
 from flowctl.state.calls.dropped import drop
 from flowctl.state.calls.failed_work import FailedWork, Work
+from flowctl.state.calls.redone_failures import Redone
 from flowctl.state.calls.reused_keys import ReusedKeys, next_id
-from flowctl.state.calls.settlements import Repair, Settlement
+from flowctl.state.calls.settlements import Repair, Settlement, Settlements
 from flowctl.state.db.database import Repository, idempotent_writing, reading
 from flowctl.state.db.rows import bump_revision
 from flowctl.state.db.traffic_tables import CallRow
@@ -37,6 +38,7 @@ class RestartPlan(NamedTuple):
     successors: Mapping[CallId, CallId] = {}
     """The IDs of the new calls, by the calls that they replace."""
     warnings: Sequence[str] = ()
+    inherits_events: bool = False
 
 
 class RestartedKeys(Repository):
@@ -49,6 +51,7 @@ class RestartedKeys(Repository):
         keyed = set(ids)
         successors: dict[CallId, CallId] = {}
         warnings: list[str] = []
+        inherits_events = False
         for work in failed.unsuccessful(ids):
             obstacles = failed.examine(work).obstacles
 
@@ -59,18 +62,14 @@ class RestartedKeys(Repository):
                     warnings += obstacles
                     continue
                 warnings += failed.describe_used_up(work)
+                inherits_events = inherits_events or failed.has_waited(work.run_id)
             successors |= {id_: next_id(id_) for id_ in work.calls if id_ in keyed}
-        return RestartPlan(successors, warnings)
+        return RestartPlan(successors, warnings, inherits_events)
 
     @reading
     def failed_clean_ups(self, run_id: RunId) -> list[CallId]:
         """Return the failed handlers of a run, and failed steps that handlers have returned."""
         return FailedWork(self.database).failed_clean_ups(run_id)
-
-    @reading
-    def describe_used_events(self, run_id: RunId, call_id: CallId) -> str:
-        """Return a warning if a repeat of a call would wait for events again; else nothing."""
-        return FailedWork(self.database).describe_used_events(run_id, call_id)
 
     def replace_all(
         self, network: str, planned: RestartPlan, starts: Mapping[CallId, str], delay: float
@@ -96,12 +95,8 @@ class RestartedKeys(Repository):
         database = self.database
         failed = FailedWork(database)
         former = list(planned.successors)
-        ids = failed.outermost_calls(former)
-
         rows = CanvasRows(database)
-        canvases = rows.lock(ids)
-        bump_revision(database)  # after the canvases, as in a commit; senders take turns here
-        lock_records(database, ids)  # a retry takes turns with this
+        canvases = self._lock(failed.outermost_calls(former), rows)
 
         # Meanwhile, another sender may have renewed a key, or a user may have repaired the work.
         keys = ReusedKeys(database)
@@ -115,6 +110,9 @@ class RestartedKeys(Repository):
                 continue
             renewed.update(with_key := unsettled.intersection(own.calls))
             successor = next_id(CallId(own.run_id) if own.is_whole_run else own.calls[0])
+            sources = [id_ for work in finding.works for id_ in work.calls]
+            redone = redone_failures.find(database, dict.fromkeys(sources, successor))
+
             repaired: list[CallId] = []
             for work in finding.works:
                 replaced = failed.replaced_calls(work)
@@ -123,13 +121,25 @@ class RestartedKeys(Repository):
                     keys.renew(network, keys.holders(network, inner, set(inner)), delay)
                 repaired += [work.calls[0], *inner]
 
-            failed.settlements.add(_settlements(repaired, successor, with_key))
+            self._settle(_settlements(repaired, successor, with_key), redone)
             replaced_by[successor] = own
 
         self._inherit_tags(replaced_by, network, starts)
         if free := {first: last for first, last in holders.items() if last in renewed}:
             keys.renew(network, free, delay)
         return set(map(next_id, renewed)), set(holders.values()) - renewed
+
+    def _lock(self, ids: Sequence[CallId], rows: CanvasRows) -> Mapping[CallId, LockedCanvas]:
+        canvases = rows.lock(ids)
+        bump_revision(self.database)  # after the canvases, as in a commit; senders take turns here
+        lock_records(self.database, ids)  # a retry takes turns with this
+        return canvases
+
+    def _settle(self, repairs: Sequence[Settlement], redone: Sequence[Redone]) -> None:
+        Settlements(self.database).add(repairs)
+        # The cancellations have ended all that could wait for these failures.
+        ended = [one._replace(is_awaited=False) for one in redone]
+        redone_failures.settle(self.database, ended, Repair.RESTARTED)
 
     def _cancel(
         self, ids: Sequence[CallId], rows: CanvasRows, locked: Mapping[CallId, LockedCanvas]

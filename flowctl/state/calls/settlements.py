@@ -4,8 +4,8 @@ A repair makes its checks first. One transaction then adds the row, and stores t
 successor or reopens the record. So a refused repair changes nothing, and each successor exists. If
 the successor fails, that is a new failure.
 
-A replay has one row, also if its call has not failed. That row settles the failures that the replay
-does again (`call_ancestry.py`).
+A replay has a row for its call, also if that has not failed, and one for each failure that it does
+again (`redone_failures.py`). A later failure, and one of 0.9.0, is settled by the first row alone.
 """
 
 from collections import defaultdict

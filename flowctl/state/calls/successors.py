@@ -17,7 +17,7 @@ from flowctl.state.calls.restarted_keys import RestartedKeys, RestartPlan
 from flowctl.state.calls.reused_keys import ReusedKeys
 from flowctl.state.calls.settlements import Repair, Settlement, Settlements
 from flowctl.state.db.database import Repository, idempotent_writing, writing
-lazy from flowctl.state.calls import outbox
+lazy from flowctl.state.calls import outbox, redone_failures
 
 
 class Successors(Repository):
@@ -72,8 +72,14 @@ class Successors(Repository):
 
     def _record_replays(self, replays: Sequence[Call | Message]) -> set[CallId]:
         """Settle the replayed calls; return the replays that take over the keys of failed ones."""
+        database = self.database
         repairs = [Settlement(CallId(new.replays), Repair.REPLAYED, new.id) for new in replays]
-        Settlements(self.database).add(repairs)
+        redone = redone_failures.find(database, {row.call_id: row.successor for row in repairs})
+        redone_failures.free_places(database, redone)
+
+        Settlements(database).add(repairs)
+        redone_failures.settle(database, redone, Repair.REPLAYED)
+        redone_failures.renew_keys(database, redone)
 
         successors: dict[str, CallId] = {new.replays: new.id for new in replays}
         failed = defaultdict[str, list[Call]](list)

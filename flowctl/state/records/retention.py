@@ -157,7 +157,7 @@ def expired_calls(
     # A retried call keeps its `at`, and the events of its run must outlast its outputs.
     where += [CallRow.finished_at.is_null() | (CallRow.finished_at < before)]
     where += [~_has_needed_value(), ~_has_stored_message(), ~_is_needed_by_run(before)]
-    where += [~_may_repeat_purged_key(), ~awaits_dropped_steps(), ~_has_successor_run()]
+    where += [~_may_repeat_purged_key(), ~awaits_dropped_steps(), ~_has_successor_run(before)]
     where.append(CallRow.run_id.not_in(_runs_with_returning_steps(network, period)))
     where.append(CallRow.run_id.not_in(_runs_with_unsettled_failures(network, period)))
     if letters.possible:
@@ -304,16 +304,17 @@ def _is_needed_by_run(before: datetime) -> Any:
     return (is_first | has_key) & (goes_on | fn.EXISTS(in_run.where(*has_failed)))
 
 
-def _has_successor_run() -> Any:
-    """Return the condition that a replay or restart of a call's run is on record.
+def _has_successor_run(before: datetime) -> Any:
+    """Return the condition that a replay or restart of a call's run is recent, or on record.
 
-    It leaves out the calls with keys that have succeeded, and so does its own repair.
+    It inherits the events and the keys that have succeeded, and so does its own repair.
     """
     successor = CallRow.alias("successor")
     begins_run = successor.id == SettlementRow.successor, successor.parent == ""
     is_recorded = successor.select(SQL("1")).where(*begins_run)
     as_new_run = SettlementRow.kind.in_(["replayed", "restarted"])
-    where = SettlementRow.run_id == CallRow.run_id, as_new_run, fn.EXISTS(is_recorded)
+    may_need_run = (SettlementRow.at >= before) | fn.EXISTS(is_recorded)
+    where = SettlementRow.run_id == CallRow.run_id, as_new_run, may_need_run
     return fn.EXISTS(SettlementRow.select(SQL("1")).where(*where))
 
 

@@ -132,7 +132,7 @@ CHANGES = (
     change(
         "call.replay",
         "",
-        "replay: run the call again as a new run",
+        "replay: run the call again",
         Danger.MODERATE,
         Effect(command("replay"), _replay, "replay", preview=repairs.preview(_replay_of)),
         _ENDED,

@@ -45,7 +45,6 @@ class SchedulerProcess(Process):
         self._cancelled = CancelledTimers(control)
         self._decided = DecidedCalls(control, self._flows)
         self._unrun = unrun_calls.UnrunCalls(control, self._flows)
-        self._unrun._orphans.search_if_due = lambda *_, **__: None  # no socket is removed
         self._claims = outbox.LeasedCalls(control)
         self._cron = Cron(control, self._flows, _NO_TERM)
         self._requests = RequestPasses(control, settling=0.0)

@@ -207,14 +207,11 @@ def test_the_scheduler_completes_a_retry_that_an_outage_has_interrupted(
     assert run_states.read(control, handle.id).status == "done"
 
 
-def test_the_replay_of_a_failed_step_advises_nothing_that_repeats_it(flow: LocalFlow) -> None:
+def test_the_cancellation_of_a_failed_step_advises_that_of_its_run(flow: LocalFlow) -> None:
     BROKEN.add("bad")
     (step,) = calls_at((work.s("bad") | work).send(), "work")
     (advised,) = mentions(run_command(flow._control, ["cancel", step.id])[1].partition("try:")[2])
     assert advised.words == ["cancel", "--run", step.id]
-    (advised,) = mentions(run_command(flow._control, ["replay", step.id])[1])
-    assert advised.words == ["errors", "rm", step.id]
-    assert run_command(flow._control, advised.words)[0] == 0
 
 
 bank = App("bank")

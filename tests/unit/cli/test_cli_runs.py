@@ -121,12 +121,13 @@ def test_a_second_replay_warns_and_runs(tmp_path: Path) -> None:
     )
     with open_control(load({"FLOWCTL_HOME": str(tmp_path / "home")}), name="test") as control:
         control.store.traffic.recorder.commit([failed, running])
+        control.store.traffic.cancels.cancel_run(RUN)  # else the replay would be a retry
+    assert "unknown column tag" in command("errors", "--filter", "tag!=red").err
     first = command.ok("replay", RUN, "--input", "1")
     assert "already" not in first.err
-    assert first.out[:12] in command.ok("errors").out
+    assert RUN[:12] not in command.ok("errors").out
     assert f"already replayed as {first.out[:12]}" in command.ok("replay", RUN, "--input", "1").err
     assert f"flowctl trace {RUN}" in command("why", RUN).err
-    assert "unknown column tag" in command("errors", "--filter", "tag!=red").err
     assert "running at " in command.ok("ls", "runs").out
 
 

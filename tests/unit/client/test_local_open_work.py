@@ -250,13 +250,13 @@ def test_the_keys_of_a_removed_join_are_free_if_it_used_its_values_up(
     assert flow.results("p.bill") == results
 
 
-def test_the_replay_of_a_step_says_that_it_runs_alone(flow, tmp_path):
+def test_the_replay_of_a_step_would_lack_the_rest_of_its_canvas(flow, tmp_path):
     (tmp_path / "n.yaml").write_text(PIPELINE.replace("ok.ask]", "p.charge]"))
     flow.load(tmp_path / "n.yaml")
     run = flow.send("order.start", 1).id
     direct = flow.send("p.charge", 1).id
     recorded = flow._control.store.traffic.calls.run(run)
     steps = [call.id for call in recorded if call.socket == "p.charge"]
-    notes = [replays.replay(flow._control, call).notes for call in (*steps, run, direct)]
-    note = f"p.charge runs alone, without the later steps of its composition; to repeat all steps: flowctl replay {run}"
-    assert notes == [[note], [note], [], []]
+    calls = flow._control.store.traffic.calls
+    left_out = [replays.left_out(flow._control, calls.get(id_)) for id_ in (*steps, run, direct)]
+    assert left_out == ["the rest of its composition"] * 2 + ["", ""]

@@ -130,10 +130,10 @@ def test_a_run_that_was_given_up_stays_ended(flow, shop, tmp_path, command):
     assert charges_after_return(flow, tmp_path) == ["charge 7 4.5"]
 
 
-def test_the_replay_of_an_open_composition_warns(flow, shop):
+def test_the_replay_of_an_open_composition_is_refused(flow, shop):
     handle = shop.checkout.send(shop.Order(7, ["samovar"]))
-    (note,) = replays.replay(flow._control, handle.id).notes
-    assert "has not ended, so both will run" in note
+    with pytest.raises(Refused, match="would be done twice"):
+        replays.replay(flow._control, handle.id)
 
 
 def test_find_and_trace_name_a_paused_step(flow, shop):

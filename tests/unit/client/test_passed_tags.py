@@ -182,7 +182,7 @@ def test_the_replay_of_a_later_step_has_the_tag(flow: LocalFlow) -> None:
     end_delays(flow)
     steps = flow._control.store.traffic.calls.run(handle.id)
     for step in (call for call in steps if call.socket.endswith("charge")):
-        assert run_command(flow._control, ["replay", step.id, "-y"])[0] == 0
+        assert run_command(flow._control, ["replay", step.id, "--alone", "-y"])[0] == 0
 
     flow.advance("1m")
     assert DONE.count(CARD) == 2

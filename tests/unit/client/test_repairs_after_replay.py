@@ -1,4 +1,4 @@
-"""Commands warn before they repeat or undo replayed work, and give advice that fits a composition."""
+"""Commands refuse or warn before they repeat or undo replayed work, and give advice that fits a composition."""
 
 from contextlib import suppress
 
@@ -6,7 +6,7 @@ import pytest
 
 from flowctl import parallel
 from flowctl.services.calls.calls import CancelledKey
-from flowctl.services.repairs import failed_calls
+from flowctl.services.repairs import failed_calls, replays
 from tests.apps.billing_app import (
     BROKEN,
     DONE,
@@ -39,13 +39,22 @@ def call_of(handle, task, status="failed"):
     return call.id
 
 
+def replay_and_keep_letters(flow, call_id):
+    """Start a new run, and leave the dead letters, as 0.9.0 has."""
+    parked = flow._control.store.traffic.parked
+    letters = parked.find(parked.ids(DEAD))
+    replays.replay(flow._control, call_id)
+    parked.add(letters)
+    flow.advance("1s")
+
+
 @pytest.mark.parametrize("words", [["retry", DEAD], ["move", DEAD, "tenants.tasks.charge"]])
 def test_a_dead_letter_of_a_replayed_run_stays(flow, words):
     BROKEN.add("a")
     handle = bill.send("a")
     BROKEN.clear()
-    assert "warning" not in output(flow, "replay", handle.id)
-    assert "was already replayed as" in output(flow, "queue", *words)
+    replay_and_keep_letters(flow, handle.id)
+    assert "already replayed as" in output(flow, "queue", *words)
     assert DONE == []
 
 
@@ -53,7 +62,8 @@ def test_a_named_dead_letter_of_a_replayed_run_is_sent_after_a_confirmation(flow
     BROKEN.add("a")
     handle = charge.send("a")
     BROKEN.clear()
-    output(flow, "replay", handle.id)
+    replay_and_keep_letters(flow, handle.id)
+    assert "REPLAYED AS" in output(flow, "errors")
     assert "nothing was retried" in output(flow, "queue", "retry", DEAD, handle.id)
     assert "this repeats its work" in output(flow, "queue", "retry", DEAD, handle.id, "-y")
     assert DONE == ["a", "a"]
@@ -66,8 +76,10 @@ def test_a_failed_undo_comes_before_a_replay(flow):
     handler = call_of(handle, "undo")
     advice = f"first run `flowctl errors retry {handler[:12]}`"
     assert advice in output(flow, "errors", "retry", call_of(handle, "charge"))
-    assert advice in output(flow, "replay", handle.id)
-    assert "can undo the work of that replay" in output(flow, "errors", "retry", handler)
+    assert advice in output(flow, "replay", handle.id, "--input", '"b"')
+    assert DONE == ["create"]
+    assert "1 call retried" in output(flow, "replay", handle.id)
+    assert DONE == ["create", "undo"]
 
 
 def test_the_warning_of_an_undo_does_not_hide_that_of_repeated_work(flow):
@@ -75,7 +87,7 @@ def test_the_warning_of_an_undo_does_not_hide_that_of_repeated_work(flow):
     handles = [provision.send("a"), charge.send("a")]
     BROKEN.clear()
     for handle in handles:
-        output(flow, "replay", handle.id)
+        replay_and_keep_letters(flow, handle.id)
     text = output(flow, "errors", "retry", call_of(handles[0], "undo"), handles[1].id)
     assert "can undo the work of that replay" in text
     assert "this repeats its work" in text
@@ -98,7 +110,7 @@ def test_removing_a_replayed_failure_frees_no_key(flow, task, replayed):
     handle = task.options(key="k").send("a")
     BROKEN.clear()
     (failed,) = failed_calls.failures(flow._control, failed_calls.Choice())
-    output(flow, "replay", handle.id if replayed == "run" else failed.id)
+    replay_and_keep_letters(flow, handle.id if replayed == "run" else failed.id)
     assert "1 failed call deleted" in output(flow, "errors", "rm", failed.id)
 
     with suppress(CancelledKey):  # a composition that was given up

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from flowctl.errors import InvalidInput, NotFound
+from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.inputs import ARGUMENTS, StoredInput, keep
@@ -25,6 +25,7 @@ from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.repairs import failed_calls, replay_plans, replay_sending, replays
 from tests.support import stores
+from tests.support.replays import replay
 from tests.support.stores import NOON, apply, call, message, shop
 
 FAILED = {"status": CallStatus.FAILED, "failure": Failure(type="KeyError", message="pot")}
@@ -146,9 +147,19 @@ def test_a_join_by_run_gets_its_other_values_again(control: Control) -> None:
     assert (value.run_id, value.argument, value.body) == (repeat.run_id, "b", b"[2]")
 
 
+def test_a_named_call_gets_the_other_values_of_its_join_too(control: Control) -> None:
+    joined_run(control, Join(by_run=True))
+    queue = plan(control).join_values["a"][0].plug.queue
+    (repeat,) = replay(control, "a")
+    (value,) = queues.all_messages(control, queue)
+    assert (value.run_id, value.argument, value.body) == (repeat.run_id, "b", b"[2]")
+
+
 def test_a_join_across_runs_is_not_put_out_of_step(control: Control) -> None:
     joined_run(control, Join())
     assert plan(control).skipped == {Skip.JOIN: ["a"]}
+    with pytest.raises(Refused, match="would pair the new result"):
+        replay(control, "a")
 
 
 def test_a_faulty_value_is_not_sent_to_a_join_again(control: Control) -> None:

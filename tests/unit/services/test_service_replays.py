@@ -55,7 +55,7 @@ def test_call_replayed_within_its_run_is_no_longer_pending(control: Control) -> 
     retries = [Settlement(CallId(f"{run}1"), Repair.RETRIED, CallId(f"{run}2")) for run in "ab"]
     replay = Settlement(CallId("c1"), Repair.REPLAYED, CallId("c2"))
     control.store.traffic.settlements.add([*retries, replay])
-    assert ids(control, Choice()) == ["b2", "c1"], "a replay is a run of its own and mends nothing"
+    assert ids(control, Choice()) == ["b2"]
     assert ids(control, Choice(repeated=True)) == ["a1", "b1", "b2", "c1"]
     assert ids(control, Choice(names=("a1",))) == ["a1"]
 

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.model.calls.replay_plans import ReplayPlan, Skip
-from flowctl.model.states import CallStatus
 from flowctl.output.render.basics.table import Document, builtin
 
 _REASONS = {
@@ -21,6 +20,10 @@ _REASONS = {
     "replay the first call of the run, or send it again",
     Skip.NO_RETRY: "failed, and cannot continue in its run; "
     "`flowctl errors retry ID` names a remedy",
+    Skip.CLEAN_UP: "a clean-up has failed, and could later undo the replay; "
+    "run `flowctl errors retry` first",
+    Skip.OTHER_WORK: "in the same run, but also work for other values of the tag; "
+    "`flowctl replay ID` repeats one",
     Skip.JOIN: "a join would pair the result with a value of another run; "
     "give the join `by: run`, or replay the first call of the run",
     Skip.REMOVED: "the task was removed",
@@ -71,7 +74,7 @@ def _repeat_lines(plan: ReplayPlan) -> Iterator[str]:
             "as recorded"
         )
     yield from (f"warning: {warning}" for warning in _all_warnings(plan))
-    failures = 0 if plan.is_named else sum(call.status is CallStatus.FAILED for call in plan.calls)
+    failures = len(plan.retried)
     ways = (
         (len(plan.calls) - failures, "call", "(each as a new run)"),
         (failures, "failed call", "(each in its run)"),
