@@ -158,7 +158,7 @@ def test_arguments_of_celery_tasks_stay_hidden(cluster, devices):
     assert (devices.name_host.s() | later).delay().get(TIMEOUT) == len(MARK)
     with pytest.raises(WorkerLostError):
         (devices.name_host.s() | devices.reset.s(MARK)).delay().get(TIMEOUT)
-    shown = devices.connect.delay("a", "public")
+    shown = devices.connect.delay("public", MARK)
     shown.get(TIMEOUT)
 
     calls = cluster.json("ls", "calls", "-n", "devices")["items"]

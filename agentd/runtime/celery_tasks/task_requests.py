@@ -22,6 +22,7 @@ from flowctl.portable.celery.names import BEAT_TASK, task_id_of
 from flowctl.portable.celery.publishing import (
     JSON,
     PERSISTENT,
+    accepts_json,
     decode_body,
     requires_signatures,
     untagged,
@@ -94,6 +95,9 @@ def _message_of(value: Any, call: dict[str, Any], app: Any) -> Any:
     is_own = headers["task"] in OWN_TASKS and not any((canvas or {}).values())
     if content_type == JSON and not is_own and requires_signatures(app):
         raise ContentDisallowed("the application accepts only signed tasks")
+    # Only what Celery has sent has `delivery`; flowctl's own senders always write JSON.
+    if content_type == JSON and "delivery" in entry and not (is_own or accepts_json(app)):
+        raise ContentDisallowed("`accept_content` of the application does not allow JSON")
 
     headers["argsrepr"] = headers["argsrepr"] or repr(tuple(args))[:1024]
     headers["kwargsrepr"] = headers["kwargsrepr"] or repr(kwargs)[:1024]

@@ -129,6 +129,8 @@ class ActiveCall(Struct):
     """Hides the secrets of the executor that runs it."""
     hides_input: bool = False
     """Its socket or its sender keeps its input out of records and logs."""
+    open_input: Value | None = None
+    """Its `input` once that was found to have no secret argument, so that it is searched once."""
     version: int = 0
     """The `network_version` of the executor that runs it; until one takes it, that of its route."""
     transcript: Transcript | None = None
@@ -373,15 +375,20 @@ class ActiveCall(Struct):
 
     def shown_input(self) -> Value:
         """Return its `whole_input` as records and failures contain it."""
-        given = self.whole_input() if self.parts or self.named else self.input
-        shown = self.route.shown(given)
+        shown = self.stand_in() or (self.whole_input() if self.parts or self.named else self.input)
         text = self.mask.hide_in_input(shown.body)
         return shown if text is None else Value(text, HIDDEN)
 
     def stand_in(self) -> Value | None:
         """Return what records have in place of its input by its task's rules, if anything."""
+        if self.open_input is self.input:
+            return None
+
         shown = self.route.shown(self.whole_input() if self.parts else self.input)
-        return shown if shown.content_type == HIDDEN else None
+        if shown.content_type == HIDDEN:
+            return shown
+        self.open_input = self.input
+        return None
 
     def whole_input(self) -> Value:
         """Return the input as a message that would call the function with it, without a join."""

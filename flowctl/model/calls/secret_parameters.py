@@ -8,6 +8,7 @@ import msgspec
 
 from flowctl.base import decoding
 from flowctl.model.calls.values import ARGUMENTS, JSON, Value
+from flowctl.portable.celery.messages import CELERY
 
 _SECRET = re.compile(
     r"(?:passw(?:or)?d|passphrase|secret|token|credential|(?:api|access|private|secret)_?key)s?"
@@ -26,6 +27,9 @@ _MOST_ARGUMENTS = 256
 _POSITIONAL = "*args"
 """The arguments of a Celery task whose sender does not know their names."""
 _MEMBERS = dict[str, msgspec.Raw]
+_KEYWORD = re.compile(rb"""["'](\w{1,64})["']: ?["']""")
+"""A name with a text, in JSON or in a `repr`."""
+_WHOLE = b"(hidden)"
 _STAND_IN = msgspec.Raw(b'"(hidden)"')
 
 
@@ -49,18 +53,32 @@ def without_secret_arguments(value: Value, parameters: Sequence[str] = ()) -> by
     b'{"user":"ann","password":"(hidden)"}'
     >>> [without_secret_arguments(Value(b'"hush"'), [name]) for name in ("password", "user")]
     [b'(hidden)', None]
+    >>> without_secret_arguments(Value(b'{"$celery": {"chain": [{"kwargs": {"token": "hush"}}]}}'))
+    b'(hidden)'
     """
     members = _object_in(value)
     lacks_names = members is None or _POSITIONAL in members
     if lacks_names and any(map(is_secret_name, parameters)) and value.body not in _EMPTY:
-        return b"(hidden)"
-    if not members or len(members) > _MOST_ARGUMENTS or not any(map(is_secret_name, members)):
+        return _WHOLE
+    if not members or len(members) > _MOST_ARGUMENTS:
         return None
 
     secret = [
         name for name in filter(is_secret_name, members) if bytes(members[name]) not in _EMPTY
     ]
-    return msgspec.json.encode(members | dict.fromkeys(secret, _STAND_IN)) if secret else None
+    # Celery's headers may repeat the arguments, and have those of the later tasks of a chain.
+    headers = members.pop(CELERY, None)
+    if secret:
+        return msgspec.json.encode(members | dict.fromkeys(secret, _STAND_IN))
+    return _WHOLE if headers and _has_secret(bytes(headers), parameters) else None
+
+
+def _has_secret(headers: bytes, parameters: Sequence[str]) -> bool:
+    """Return whether the entry of a Celery task has a secret argument, also in a pickle."""
+    if b'"body":' in headers and any(map(is_secret_name, parameters)):
+        return True
+    names = _KEYWORD.findall(headers) if b'"kwargs' in headers else ()
+    return any(is_secret_name(name.decode()) for name in names)
 
 
 def _object_in(value: Value) -> dict[str, msgspec.Raw] | None:

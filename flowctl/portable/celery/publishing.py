@@ -95,6 +95,12 @@ def requires_signatures(app: Any) -> bool:
     return list(app.conf.accept_content or ()) == ["auth"]
 
 
+def accepts_json(app: Any) -> bool:
+    """Return whether `accept_content` of an application allows JSON."""
+    accepted = serialization.prepare_accept_content(app.conf.accept_content)
+    return accepted is None or JSON in accepted
+
+
 def time_of(text: str, app: Any) -> datetime:
     """Return the time in the header `eta` or `expires`."""
     return maybe_make_aware(maybe_iso8601(text), app.timezone)  # type: ignore[no-any-return]
