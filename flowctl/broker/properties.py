@@ -138,7 +138,9 @@ def salvage(properties: Mapping[str, Any], body: bytes) -> Message:
         return from_properties(properties, body)
     except Malformed as error:
         message_id = properties.get("message_id")
-        call_id = message_id if isinstance(message_id, str) and message_id else new_id()
+        # The ID must be storable, since the message may be parked.
+        is_usable = isinstance(message_id, str) and message_id and message_id.isprintable()
+        call_id = str(message_id) if is_usable else new_id()
         return structs.replace(Message.first(CallId(call_id), Value(body)), reason=str(error))
 
 

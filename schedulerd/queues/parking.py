@@ -25,7 +25,7 @@ from flowctl.model.addresses import (
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows
 from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import backlog, left_queues, parking, unrun_calls
+from flowctl.services.queues import backlog, left_queues, parking, trash, unrun_calls
 
 SEARCH_INTERVAL = 30.0
 """Seconds between searches for such queues while no network changes."""
@@ -59,7 +59,7 @@ class Parking:
         control = self._control
         now = control.clock.monotonic()
         is_changed = model.revision != self._revision
-        if is_changed or now >= self._search_at:
+        if searches := is_changed or now >= self._search_at:
             self._searches = 0 if is_changed else self._searches + 1
             self._search(model)
             # Workers return the messages of a removed socket a moment later.
@@ -72,7 +72,10 @@ class Parking:
         names = sorted({*_for_expired(model), *filling, *left})
         count = parking.park_from_broker(control, names) if names else 0
         self._end_delayed(left)
-        return count + parking.return_to_consumers(control, model.consumers.__contains__)
+
+        if searches:  # also follows the change with which a socket returns
+            count += parking.return_to_consumers(control, model.consumers.__contains__)
+        return count
 
     def _search(self, model: CachedFlows) -> None:
         control = self._control
@@ -90,6 +93,7 @@ class Parking:
         self._delayed = {name: self._delayed.get(name, 0) for name in self.left}
 
         self._search_parked(model, [name for name in unowned if is_parked(name)])
+        trash.delete_unrecorded(control)
 
     def _search_parked(self, model: CachedFlows, unowned: list[QueueName]) -> None:
         """Find the parked queues that the broker has without need, and delete them if possible."""
@@ -99,7 +103,7 @@ class Parking:
         if (has_older_daemons := _has_older_daemons(control)) or self._has_older_daemons:
             # Each missing queue costs RabbitMQ a channel, so these are not checked for ever.
             names.update(filter(is_dead, model.owners))
-            names.update(trash.queue for trash in control.store.journal.trash())
+            names.update(purge.queue for purge in control.store.journal.trash())
 
         existing = set(control.broker.depth(sorted(names - _for_expired(model))))
         self._former = existing

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 
 import psycopg2
 import pytest
@@ -124,12 +125,47 @@ def test_the_trash_of_a_deleted_network_is_not_that_of_the_next_one(team: Team) 
     )
     new = purge("0000000b")
 
+    team.owner.traffic.parked.add([stores.outgoing("old", old), stores.outgoing("new", new)])
+    assert team.owner.limit_to(("reused",)).traffic.parked.queues() == [new]
+
     team.add("queues_heir", Role.DEVELOPER, networks=("reused",))
     with team.store("queues_heir") as store:
+        assert [sent.queue for sent in store.traffic.parked.find(["old", "new"])] == [new]
         assert [trash.queue for trash in store.journal.trash()] == [new]
         store.requests.end(request(store, "peek", new), QUEUE)
         with pytest.raises(StateDenied):
             request(store, "peek", old)
+
+
+@pytest.mark.parametrize(
+    ("role", "options", "rights"),
+    [
+        (Role.VIEWER, {}, "count"),
+        (Role.APPLICATION, {}, "count settle"),
+        (Role.AGENT, {}, "count settle"),
+        (Role.OPERATOR, {}, "count read settle empty"),
+        (Role.OPERATOR, {"networks": ("orders",)}, ""),
+        (Role.SCHEDULER, {}, "count read settle empty"),
+    ],
+)
+def test_rights_on_parked_messages(team: Team, role: Role, options: dict, rights: str) -> None:
+    dead = f"{STORE}.dead"
+    team.owner.traffic.parked.add([stores.outgoing("a", dead), stores.outgoing("b", STORE)])
+    name = f"parked_{role}_{len(options)}"
+    team.add(name, role, **options)
+
+    allowed = []
+    with team.store(name) as store:
+        parked = store.traffic.parked
+        for right, act in {
+            "count": lambda: parked.counts([dead]),
+            "read": lambda: parked.messages(dead, 1),
+            "settle": lambda: parked.delete_letters(["a"]),
+            "empty": lambda: parked.clear(STORE),
+        }.items():
+            with suppress(StateDenied):
+                allowed += [right] if act() else []
+    assert allowed == rights.split()
 
 
 def test_only_the_requesting_account_sees_the_response(team: Team) -> None:

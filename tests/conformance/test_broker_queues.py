@@ -6,8 +6,8 @@ from collections.abc import Callable
 import pytest
 
 from flowctl.broker.base import Broker, QueueSpec
-from flowctl.errors import NotFound, PublishFailed, QueueMismatch
-from flowctl.model.calls.messages import Outgoing
+from flowctl.errors import NotFound, PublishFailed, QueueMismatch, StateUnavailable
+from flowctl.model.calls.messages import Message, Outgoing
 from tests.support.inbox import (
     Inbox,
     consume_into_inbox,
@@ -308,3 +308,24 @@ def test_depth_tracks_a_message_through_its_lifecycle(broker: Broker, queue: str
         inbox.ack_all()
         until(lambda: depth(broker, queue).unacked == 0)
         assert depth(broker, queue).ready == 0
+
+
+def test_drained_messages_are_deleted_only_after_they_were_kept(broker: Broker, queue: str) -> None:
+    sent = publish(broker, queue, 600)
+    ids = [one.id for one in broker.peek(queue, limit=600)]
+    kept: list[Message] = []
+
+    def refuse(_messages: list[Message]) -> None:
+        raise StateUnavailable("the database does not answer")
+
+    with pytest.raises(StateUnavailable):
+        broker.drain(queue, refuse)
+    until_ready(broker, queue, 600)
+
+    assert broker.drain(queue, kept.extend, ids=[ids[300]]) == 1
+    assert broker.drain(queue, kept.extend, limit=2) == 2
+    assert broker.drain(queue, kept.extend) == 597
+    assert [one.body.decode() for one in kept] == [sent[300], *sent[:300], *sent[301:]]
+    assert bodies(broker, queue) == []
+    with pytest.raises(NotFound):
+        broker.drain(f"{queue}-missing", kept.extend)

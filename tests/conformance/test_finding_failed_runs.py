@@ -1,4 +1,4 @@
-"""Finding many failed runs reads each queue of dead letters once."""
+"""Finding many failed runs reads no queue."""
 
 from pathlib import Path
 from unittest.mock import patch
@@ -17,7 +17,7 @@ from tests.support import stores
 
 
 @pytest.mark.slow
-def test_the_broker_is_asked_once_for_a_page(broker_url: str, tmp_path: Path) -> None:
+def test_dead_letters_are_found_without_reading_a_queue(broker_url: str, tmp_path: Path) -> None:
     ids = [f"{number:032x}" for number in range(30)]
     failed = {"status": CallStatus.FAILED, "failure": Failure(type="KeyError", message="no")}
     settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_BROKER": broker_url})
@@ -44,7 +44,7 @@ def test_the_broker_is_asked_once_for_a_page(broker_url: str, tmp_path: Path) ->
         ):
             [page] = found_runs.pages(control, ("batch=a",))
 
-    assert (counted.call_count, peeked.call_count) == (1, 1)
+    assert (counted.call_count, peeked.call_count) == (0, 0)
     assert {run.id: run.status for run in page.rows} == {
         id_: RunStatus.DEAD if id_ in ids[:10] else RunStatus.FAILED for id_ in ids
     }

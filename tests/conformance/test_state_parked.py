@@ -29,7 +29,6 @@ def test_messages_keep_their_order_across_transactions_and_pages(store):
     assert [message.id for message in parked.messages(DEAD, 2, 549)] == ids[549:551]
     assert parked.ids(DEAD, 3) == ids[:3]
     assert parked.ids_beginning(DEAD, "call-60") == ["call-60", "call-600"]
-    assert parked.unrecorded(TRASH) == ["other"]
     assert parked.queues() == [DEAD, TRASH]
     assert parked.counts([DEAD, LIVE]) == {DEAD: 600}
 
@@ -54,9 +53,9 @@ def test_letter_is_sent_once_and_others_stay(store):
     parked.add(parked_at(DEAD, "a", "b") + parked_at(TRASH, "a", "c"))
     assert parked.letter_queues(["a", "c", "d"]) == parked.letters_of_runs(["a"]) == {"a": DEAD}
 
-    back = parked_at(LIVE, "a", "c")
-    assert parked.send_letters(back) == [back[0].as_repeat()]
-    assert parked.send_letters(back) == []
+    assert (parked.delete_letters(["a", "c"]), parked.delete_letters(["a"])) == ({"a"}, set())
+    (back,) = parked_at(LIVE, "a")
+    assert parked.send([back]) == [back.as_repeat()]
 
     assert store.traffic.outbox.unsent_message("a").queue == LIVE
     assert parked.queues_of("abc") == [("b", DEAD), ("a", TRASH), ("c", TRASH)]

@@ -131,7 +131,7 @@ def move(
     moved = looked_at = 0
     chunk = CHUNK
     reader = QueueReader(source)
-    failure: Exception | None = None
+    failure: BaseException | None = None
     while moved < remaining and looked_at < ready and failure is None:
         if ids is not None and not unseen:
             break
@@ -171,15 +171,15 @@ def chunk_after(size: float) -> int:
 
 def _forward(
     chosen: Sequence[Delivered], forward: Forward
-) -> Script[tuple[list[Delivered], PublishFailed | None]]:
-    """Forward messages; return the confirmed ones and the refusals."""
+) -> Script[tuple[list[Delivered], BaseException | None]]:
+    """Forward messages; return the confirmed ones, and the error for the others."""
     if not chosen:
         return [], None
     sent = forward(chosen)
     yield _until(sent)
     error = sent.exception()
     if error is not None and not isinstance(error, PublishFailed):
-        raise error
+        return [], error  # the caller first gives the messages back, in their order
     refused = error.reasons if error is not None else {}
     return [raw for raw in chosen if name_of(raw) not in refused], error
 

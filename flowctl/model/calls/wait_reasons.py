@@ -22,7 +22,7 @@ class RunStatus(StrEnum):
     HELD = "held"  # by a limit, for its turn, or by a debounce
     DELAYED = "delayed"
     QUEUED = "queued"
-    DEAD = "dead letter"  # only `find` reads the queues that tell it from `FAILED`
+    DEAD = "dead letter"  # only `find` looks up the dead letters that tell it from `FAILED`
     FAILED = "failed"
     PARTIAL = "partial"  # a gather or join continued without a value
     CANCELLED = "cancelled"

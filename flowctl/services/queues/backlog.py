@@ -14,8 +14,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 
-from msgspec import structs
-
 from flowctl.broker.base import Depth, Envelope, QueuePosition
 from flowctl.errors import NotFound, PublishFailed, StateDenied
 from flowctl.model.addresses import QueueName, is_parked, network_of, queue_of
@@ -30,7 +28,6 @@ from flowctl.services.queues.storages import (
     ParkedMessages,
     Storage,
 )
-from flowctl.services.queues.storages import publish_stored as publish_stored
 lazy from flowctl.services.queues import storages, unrun_calls
 
 _WITH_PARKED = (ParkedMessages, DelayedMessages)
@@ -40,7 +37,7 @@ _WITH_PARKED = (ParkedMessages, DelayedMessages)
 def depths(control: Control, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
     """Return the depths of these queues.
 
-    One that the broker lacks is omitted, unless messages wait for it.
+    One that the broker lacks is omitted, unless messages wait for it or it is for dead letters.
     """
     # In the order in which a message moves, so that it is seldom missed on its way.
     return _sum_depths(control, queues, reversed(storages.IN_ORDER))
@@ -226,11 +223,6 @@ def _bring_back(control: Control, storage: Storage, chosen: Move) -> int:
     if replaced:
         storage.delete(chosen.source, replaced)
     return storage.move(chosen)
-
-
-def wait_for_room(control: Control, refused: Sequence[Outgoing]) -> None:
-    """Store messages that a full queue has refused as timers, which fire until it accepts them."""
-    control.store.timers.add([structs.replace(sent, delay=FULL_PAUSE) for sent in refused])
 
 
 def _has_consumer(control: Control, queue: QueueName) -> bool:

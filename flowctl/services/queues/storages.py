@@ -240,7 +240,6 @@ class ParkedMessages(Storage):
         for batch in batches(ids):
             reopen = partial(self._reopen, move, batch, delay)
             reopened, outgoing = control.store.traffic.parked.together(reopen)
-            reach("parked.taken")
             count += reopened
             if not publish_stored(control, outgoing):
                 delay = FULL_PAUSE  # so that later messages do not overtake those that wait
@@ -444,6 +443,7 @@ def publish_stored(control: Control, messages: Sequence[Outgoing]) -> bool:
 
     Those for a full queue become timers. The scheduler sends others that the broker does not take.
     """
+    reach("parked.taken")
     if not messages:
         return True
 

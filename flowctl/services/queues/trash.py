@@ -13,7 +13,7 @@ from flowctl.base.failpoints import reach
 from flowctl.base.text.formatting import plural
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable, Conflict, NotFound
-from flowctl.model.addresses import QueueName, network_of, queue_prefix, trash_queue
+from flowctl.model.addresses import QueueName, is_trash, network_of, queue_prefix, trash_queue
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Entry, Shift, Trash
 from flowctl.model.ids import new_id
@@ -129,6 +129,14 @@ def empty(control: Control) -> int:
 def expire(control: Control, before: datetime | None) -> int:
     """Delete the trash that is older than a moment and return how many queues it was."""
     return _delete(control, control.store.journal.trash(before))
+
+
+def delete_unrecorded(control: Control) -> None:
+    """Delete the messages of the purges that a scheduler of 0.9.0 has expired without them."""
+    # The messages first: the record of a purge is written before them.
+    if names := set(filter(is_trash, control.store.traffic.parked.queues())):
+        for name in names - {trash.queue for trash in control.store.journal.trash()}:
+            control.store.traffic.parked.clear(name)
 
 
 def _delete(control: Control, records: Sequence[Trash]) -> int:

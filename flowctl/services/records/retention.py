@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from flowctl.base.system.polling import poll
 from flowctl.base.text.formatting import duration
+from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable, Denied, InvalidInput
 from flowctl.model.addresses import SocketName, dead_queue, has_socket, queue_of, socket_queue
 from flowctl.model.calls.call_queries import CallFilter
@@ -236,7 +237,7 @@ def _sockets_to_keep(control: Control, before: datetime, network: str) -> DeadLe
 def _dead_letter_sockets(control: Control, before: datetime, network: str) -> DeadLetterSockets:
     """Return the sockets, as recorded, whose older failed calls have or may have dead letters.
 
-    With RabbitMQ a queue seems empty while it is read. So an empty queue rules dead letters out
+    Letters of 0.9.0 may be on their way from the broker. So an empty queue rules dead letters out
     only for a socket with an error plug, whose failures seldom become dead letters, and for a
     removed one.
     """
@@ -272,10 +273,12 @@ def _with_dead_letters(
     """
     dead = {dead_queue(queue_of(*socket_key)): socket_key for socket_key in sockets}
     try:
-        depths = backlog.due_depths(control, dead)
+        filled = control.store.traffic.parked.counts(dead).keys()
+        # After an upgrade, the broker has the letters of 0.9.0 until the scheduler has parked them.
+        unparked = control.broker.depth(sorted(dead.keys() - filled))
     except BrokerUnavailable, Denied:
         return sockets
-    return {dead[queue] for queue, depth in depths.items() if depth.total}
+    return {dead[queue] for queue in dead if queue in filled or unparked.get(queue, Depth()).total}
 
 
 def _collection_row(age: Age, count: int) -> Collected:

@@ -12,7 +12,6 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from flowctl.base.failpoints import reach
 from flowctl.base.text.formatting import plural
 from flowctl.model.addresses import NO_QUEUE, QueueName
 from flowctl.model.calls.calls import Call
@@ -106,7 +105,6 @@ def _send(
     for batch in _batches(control, calls):
         resends = messages.of_calls(batch, delay)
         stored, outgoing = control.store.traffic.retries.store(resends)
-        reach("parked.taken")
         if not storages.publish_stored(control, outgoing):
             delay = storages.FULL_PAUSE  # so that later messages do not overtake those that wait
         yield list({resend.call.id: _repeat_of(resend) for resend in stored}.values())

@@ -16,7 +16,6 @@ from flowctl.errors import NotFound, StateDenied
 from flowctl.model.addresses import (
     QueueName,
     SocketName,
-    dead_queue,
     has_socket,
     is_trash,
     queue_of,
@@ -258,7 +257,7 @@ def _failed_locations(
 
     ended = [call for call in failed_or_cancelled if call.id not in retried and not call.is_caught]
     failed = own_failures(ended)
-    dead = _dead_letters(control, failed, queues) if failed else set()
+    dead = _dead_letters(control, failed) if failed else set()
     for call in failed:
         yield _location_of(
             RunStatus.DEAD if call.id in dead else RunStatus.FAILED, call, _reason(call)
@@ -317,20 +316,11 @@ def _open_locations(control: Control, waiting: Sequence[Call]) -> Iterator[RunLo
         yield _location_of(status, call, detail)
 
 
-def _dead_letters(control: Control, failed: Sequence[Call], queues: QueueReadings) -> set[str]:
-    """Return the calls whose messages are dead letters.
-
-    For long queues, these are all calls that sent nothing over an error plug.
-    """
-    present_sockets = renamed_queues.present_sockets(control, failed)
-
-    dead_ids = set[str]()
-    for call in failed:
-        letters = queues.letters(dead_queue(queue_of(*present_sockets[call.id])))
-        is_dead = not call.outputs if letters is None else call.id in letters
-        if is_dead:
-            dead_ids.add(call.id)
-    return dead_ids
+def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
+    """Return the calls whose messages are dead letters; none to an account that may only call."""
+    with suppress(StateDenied):
+        return set(control.store.traffic.parked.letter_queues(call.id for call in failed))
+    return set()
 
 
 def _queued(control: Control, network: str, socket: SocketName, call: str = "") -> RunLocation:

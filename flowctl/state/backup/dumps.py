@@ -16,6 +16,7 @@ import msgspec
 
 from flowctl.errors import Refused
 from flowctl.model.addresses import QueueName, is_dead, is_trash
+from flowctl.model.calls.messages import REMOVED
 from flowctl.model.cluster.stored_values import DATABASE, StoredValue
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.backup import restored_roles, restoring
@@ -221,7 +222,10 @@ class Dumps(Repository):
             for page in self._pages(OutboxRow, name):
                 messages.add(page)
         # In a row of `COLUMNS`, 0 is the ID of the message and of its call, and 3 is its queue.
-        status_query = "SELECT id, status FROM call WHERE id = {0}"
+        # A call whose task was removed has ended, but runs if its message is moved.
+        status_query = (
+            f"SELECT id, status FROM call WHERE id = {{0}} AND SUBSTR(error, 1, 8) <> '{REMOVED}:'"
+        )
         for page in messages.pages():
             statuses: dict[str, str] = dict(
                 look_up(self.database, status_query, [(row[0],) for row in page])

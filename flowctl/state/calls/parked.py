@@ -18,7 +18,7 @@ from functools import partial
 from hashlib import blake2b
 from typing import Any
 
-from peewee import SQL, Tuple, fn
+from peewee import Tuple, fn
 
 from flowctl.model.addresses import QueueName, is_dead
 from flowctl.model.calls.messages import BROKER_REASONS, Message, Outgoing
@@ -28,7 +28,7 @@ from flowctl.state.db.bulk_sql import Row, chunks, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import among, count, delete, distinct_values, select
-from flowctl.state.db.traffic_tables import CallRow, ParkedMessageRow
+from flowctl.state.db.traffic_tables import ParkedMessageRow
 lazy from flowctl.state.calls import outbox
 lazy from flowctl.state.calls.calls import Calls
 lazy from flowctl.state.calls.settlements import Repair, Settlements
@@ -133,16 +133,6 @@ class ParkedMessages(Repository):
         }
 
     @writing
-    def send_letters(self, messages: Sequence[Outgoing]) -> list[Outgoing]:
-        """Replace the dead letters of these calls by these messages; return those to publish.
-
-        A message whose letter is gone is omitted: another command has taken it. Call this in the
-        transaction that reopens the records. The messages are in the outbox, flagged as repeats.
-        """
-        taken = self.delete_letters([sent.message.id for sent in messages])
-        return self.send([sent for sent in messages if sent.message.id in taken])
-
-    @writing
     def send(self, messages: Sequence[Outgoing]) -> list[Outgoing]:
         """Write taken messages to the outbox as repeats, and return those to publish."""
         return outbox.put_again(self.database, [sent.as_repeat() for sent in messages])
@@ -181,14 +171,6 @@ class ParkedMessages(Repository):
         in_range = row.message_id >= prefix, row.message_id <= prefix + _LAST_CHARACTER
         rows = select(self.database, [row.message_id, row.queue], *in_range)
         return sorted({id_ for id_, name in rows if name == queue})
-
-    @reading
-    def unrecorded(self, queue: QueueName) -> list[CallId]:
-        """Return the calls in a queue that have no record, oldest first; this reads all its IDs."""
-        row = ParkedMessageRow
-        has_record = fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.id == row.message_id))
-        query = row.select(row.message_id).where(row.queue == queue, ~has_record)
-        return [id_ for (id_,) in self.database.rows(query.order_by(*_ORDER))]
 
     def messages(self, queue: QueueName, limit: int, offset: int = 0) -> list[Message]:
         """Return messages of a queue, oldest first."""
