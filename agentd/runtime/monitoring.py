@@ -21,7 +21,7 @@ _FLUSH_SECONDS = 2.0
 def monitored(call: dict[str, Any]) -> Iterator[None]:
     """Run a call in a separate scope of Sentry, which gets its exception, and below its span."""
     context = MAKE["context"](call)
-    with _span(context, call.get("traceparent", "")), _sentry_scope() as scope:
+    with _span(context, call), _sentry_scope() as scope:
         if scope:
             for name in ("network", "socket", "call_id", "run_id", "attempt"):
                 scope.set_tag(f"flowctl.{name}", vars(context).get(name))
@@ -64,14 +64,16 @@ def _sentry_scope() -> Any:
     return getattr(sdk, "isolation_scope", nullcontext)()  # since version 2
 
 
-def _span(context: Any, traceparent: str) -> Any:
+def _span(context: Any, call: dict[str, Any]) -> Any:
     """Make the span that the scheduler exports for a call the current one."""
     trace: Any = sys.modules.get(OPENTELEMETRY)
     if not hasattr(trace, "use_span"):
         return nullcontext()
     from flowctl.portable.tasks.derived_ids import span_id, trace_of
 
-    trace_id, _, is_sampled = trace_of(context.run_id, traceparent)
+    trace_id, _, is_sampled = trace_of(context.run_id, call.get("traceparent", ""))
     ids = int(trace_id, 16), int(span_id(context.call_id), 16)
-    parent = trace.SpanContext(*ids, is_remote=True, trace_flags=trace.TraceFlags(is_sampled))
+    flags = trace.TraceFlags(is_sampled)
+    state = trace.TraceState.from_header([call.get("tracestate", "")])
+    parent = trace.SpanContext(*ids, is_remote=True, trace_flags=flags, trace_state=state)
     return trace.use_span(trace.NonRecordingSpan(parent))

@@ -37,6 +37,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.output.render.basics.table import VERSION, builtin
 from flowctl.portable.formats.references import MARK
+from flowctl.portable.tasks.derived_ids import vendor_state
 from flowctl.portable.tasks.run_summaries import RunSummary
 from flowctl.portable.tasks.sending import EMPTY_KEY
 from flowctl.services.calls.known_access import KnownAccess
@@ -416,6 +417,7 @@ def _options(request: Request, token: Token) -> SendOptions:
     options = SendOptions(
         key=key,
         traceparent=headers.get("traceparent", "")[:_TRACEPARENT],
+        tracestate=vendor_state(",".join(headers.getlist("tracestate"))),
         restart_failed=restart_failed == "true",
         sender=token.author if token.sockets else "",
     )

@@ -35,12 +35,13 @@ PREFIX = "x-fc-"
 _SENT = PREFIX + "sent-us"
 _IN_PROPERTIES = ("id", "run_id", "content_type", "reply_to", "sent_at")
 _WITHOUT_HEADER = ("body", *_IN_PROPERTIES, "extra", "delayed_until")
+_OF_W3C = ("traceparent", "tracestate")
 _FIELDS = {
-    field.name if field.name == "traceparent" else PREFIX + field.name.replace("_", "-"): field
+    field.name if field.name in _OF_W3C else PREFIX + field.name.replace("_", "-"): field
     for field in structs.fields(Message)
     if field.name not in _WITHOUT_HEADER
 }
-"""The field of a message for each header; W3C defines the name `traceparent`."""
+"""The field of a message for each header."""
 _TYPES = {
     header: getattr(field.type, "__supertype__", field.type) for header, field in _FIELDS.items()
 }

@@ -106,7 +106,7 @@ def test_calls_of_the_cluster_appear_in_metrics_and_traces(
     assert api("GET", "/metrics").status_code == 401
     assert read_counts() == {"finished": 0, "failed": 0, "cancelled": 0}
     place = "/v1/networks/shop/sockets/price."
-    headers = {"traceparent": f"00-{TRACE}-{CALLER}-01"}
+    headers = {"traceparent": f"00-{TRACE}-{CALLER}-01", "tracestate": "ot=th:8,shop=1"}
     assert api("POST", f"{place}echo", token, json=7, headers=headers).json() == 7
     assert api("POST", f"{place}fail", token, json=7).status_code == 500
     until(lambda: read_counts() == {"finished": 1, "failed": 1, "cancelled": 0}, "both are counted")
@@ -116,4 +116,6 @@ def test_calls_of_the_cluster_appear_in_metrics_and_traces(
     )
     assert spans["price.echo"]["traceId"] == TRACE
     assert spans["price.echo"]["parentSpanId"] == CALLER
+    assert spans["price.echo"]["traceState"] == "ot=th:8,shop=1"
+    assert "traceState" not in spans["price.fail"]
     assert spans["price.fail"]["status"]["message"] == "LookupError: 7"

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterator
 
 import pytest
+from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 
 from flowctl import App, Composition, Context, LocalFlow
@@ -48,6 +49,11 @@ def trace_id(_earlier: object = None) -> str:
         return f"{span.get_span_context().trace_id:032x}"
 
 
+@app.task
+def trace_state(_earlier: object = None) -> str:
+    return trace.get_current_span().get_span_context().trace_state.to_header()
+
+
 @pytest.fixture
 def flow(store: Store, state_url: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[LocalFlow]:
     with local_flow_on(state_url, monkeypatch) as opened:
@@ -80,6 +86,16 @@ def test_runs_continue_the_span_of_their_sender(flow: LocalFlow) -> None:
     outside = trace_id.send()
     assert {handle.result() for handle in handles} == {f"{span.get_span_context().trace_id:032x}"}
     assert outside.result() == outside.id
+
+
+def test_runs_keep_the_tracestate_of_their_sender(flow: LocalFlow) -> None:
+    state = trace.TraceState([("ot", "th:8"), ("shop", "1")])
+    sender = trace.SpanContext(1, 1, is_remote=True, trace_state=state)
+    with trace.use_span(trace.NonRecordingSpan(sender)):
+        handles = [trace_state.send(), (look.s() | trace_state).send()]
+
+    assert {handle.result() for handle in handles} == {"ot=th:8,shop=1"}
+    assert trace_state.call() == ""
 
 
 def test_the_account_of_an_agent_reads_the_tags_of_a_call(shared_postgres) -> None:

@@ -15,7 +15,9 @@ name = st.text(
     st.characters(exclude_categories=["Cs"], exclude_characters="\0"), min_size=1, max_size=40
 )
 number = st.integers(0, 2**31 - 1)
-foreign = name.filter(lambda key: not key.startswith("x-") and key != "traceparent")
+foreign = name.filter(
+    lambda key: not key.startswith("x-") and key not in ("traceparent", "tracestate")
+)
 moments = st.datetimes(datetime(1971, 1, 1), datetime(2200, 1, 1), timezones=st.just(UTC))  # noqa: DTZ001
 messages = st.builds(
     Message,
@@ -33,6 +35,7 @@ messages = st.builds(
     again=st.booleans(),
     keyed=st.booleans(),
     traceparent=text,
+    tracestate=text,
     sent_at=st.none() | moments,
     reason=text,
     origin=text,

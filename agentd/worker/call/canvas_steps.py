@@ -56,6 +56,7 @@ def finish_call(
     """Return what is committed for a call that ended, whether it is part of a canvas or not."""
     finished = _finish(route, message, outcome, received_at, jitter)
     finished.traceparent = message.traceparent
+    finished.tracestate = message.tracestate
     finished.is_retried = message.retried
     if message.plug == RESULT_PLUG:
         _record_as_relay(finished, message)
@@ -164,6 +165,7 @@ def reject(
         finished = routing.reject(route, message, failure, at, joined, given)
         finished = _track_unrepeatable(route, finished, message)
     finished.traceparent = message.traceparent
+    finished.tracestate = message.tracestate
     finished.is_retried = message.retried
     return finished
 

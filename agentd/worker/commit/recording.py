@@ -103,5 +103,9 @@ def _unrecordable(finished: Finished, error: FlowError) -> Finished:
         finished.call, status=CallStatus.FAILED, failure=failure, output="", outputs=0, size=0
     )
     return Finished(
-        call=call, pointer=finished.pointer, traceparent=finished.traceparent, place=finished.place
+        call=call,
+        pointer=finished.pointer,
+        traceparent=finished.traceparent,
+        tracestate=finished.tracestate,
+        place=finished.place,
     )

@@ -145,4 +145,5 @@ def call_head(call: ActiveCall) -> dict[str, Any]:
         head["due_zone"] = message.due_zone
     if message.traceparent:
         head["traceparent"] = message.traceparent
+        head["tracestate"] = message.tracestate
     return {**head, "parts": call.parts} if call.parts else head

@@ -157,6 +157,8 @@ class Attempt(Struct, frozen=True, array_like=True):
     """The complete chord whose body it sends."""
     is_expected: bool = False
     """See `Failure.is_expected`."""
+    tracestate: str = ""
+    """What samplers and vendors have added to `traceparent`."""
     is_retried: bool = False
     """See `Message.retried`."""
 

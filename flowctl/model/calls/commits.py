@@ -68,7 +68,8 @@ class Finished(Struct, kw_only=True):
     is_scheduled: bool = False
     """Whether a schedule has sent its message, which then counts in its run while it is queued."""
     traceparent: str = ""
-    """The `traceparent` of the message."""
+    tracestate: str = ""
+    """Those of the message."""
     is_retried: bool = False
     """See `Message.retried`."""
     pointer: str = ""

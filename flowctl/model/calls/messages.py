@@ -102,6 +102,7 @@ class Failure(Struct, frozen=True, kw_only=True):
     """Only if the task lists the exception as an ordinary answer: no dead letter, and no alert."""
     priority: str | UnsetType = UNSET
     traceparent: str | UnsetType = UNSET
+    tracestate: str | UnsetType = UNSET
     """Those of the message, if it has them; a retry without a dead letter takes them from here."""
     original: str | UnsetType = field(default=UNSET, name=ORIGINAL)
     """Only for handlers: what masking has changed of a raised failure (`masked_originals.py`)."""
@@ -191,6 +192,7 @@ class RunAttributes(Struct, frozen=True, kw_only=True):
     """The fields of `Message` that a sender sets and all later messages of the run inherit."""
 
     traceparent: str = ""
+    tracestate: str = ""
     due: str = ""
     due_zone: str = ""
     priority: str = ""
@@ -322,6 +324,8 @@ class Message(Value, frozen=True, kw_only=True):
     """In the dead letter of a refused send: the ID of the first call of its key."""
     traceparent: str = ""
     """The trace that the run belongs to: the W3C header of this name."""
+    tracestate: str = ""
+    """The same for what samplers and vendors have added to that trace."""
     sent_at: datetime | None = None
     due: str = ""
     """The due time of a scheduled run, as ISO text in the time zone of its schedule."""
@@ -436,6 +440,7 @@ class Message(Value, frozen=True, kw_only=True):
             id=self.id,
             run_id=self.run_id,
             traceparent=self.traceparent,
+            tracestate=self.tracestate,
             extra=headers,
         )
 

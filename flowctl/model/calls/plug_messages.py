@@ -112,6 +112,7 @@ def failure_document(
         input=_decoded(given) if len(given.body) <= MAX_LISTED_INPUT else None,
         priority=message.priority or msgspec.UNSET,
         traceparent=message.traceparent or msgspec.UNSET,
+        tracestate=message.tracestate or msgspec.UNSET,
     )
 
 

@@ -76,6 +76,8 @@ def _of_attempt(event: Event, batch: Attempts, attempt: Attempt) -> Iterator[Eve
             "error": attempt.error,
             "traceparent": attempt.traceparent,
         }
+        if attempt.tracestate:
+            ended["tracestate"] = attempt.tracestate
         if attempt.is_caught:
             ended["caught"] = True
         if attempt.is_poll:

@@ -14,6 +14,7 @@ import uuid
 ERA = 5
 """Digits of the time in an ID; they repeat every nineteen hours, which only costs some space."""
 _NAMESPACE = uuid.UUID("6f1d3c0e-52f5-5c1b-9d0a-1f2f0c7a9b11").bytes
+_TRACESTATE = 512
 _TRACEPARENT = r"[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})"
 
 
@@ -100,6 +101,17 @@ def trace_of(run: str, traceparent: str) -> tuple[str, str, bool]:
     if match := re.fullmatch(_TRACEPARENT, traceparent):
         return match[1], match[2], bool(int(match[3], 16) & 1)
     return run if is_id(run) else derived_id("trace", run), "", True
+
+
+def vendor_state(tracestate: str) -> str:
+    r"""Return the leading whole entries of a W3C `tracestate` that fit into 512 characters.
+
+    >>> vendor_state("a=1,b=" + "x" * 600), vendor_state("a=\0")
+    ('a=1', '')
+    """
+    if len(tracestate) > _TRACESTATE:
+        tracestate = tracestate[: _TRACESTATE + 1].rpartition(",")[0]
+    return tracestate if tracestate.isascii() and tracestate.isprintable() else ""
 
 
 def span_id(call: str) -> str:

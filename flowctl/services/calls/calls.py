@@ -51,6 +51,7 @@ from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.formats.references import LARGE, MARK, SIGN
+from flowctl.portable.tasks.derived_ids import vendor_state
 from flowctl.services.calls.publishing import publish, publish_stored
 from flowctl.services.control import Control
 from flowctl.services.outages import sending
@@ -367,7 +368,8 @@ def with_current_span(options: SendOptions) -> SendOptions:
     if not span.is_valid:
         return options
     traceparent = f"00-{span.trace_id:032x}-{span.span_id:016x}-{span.trace_flags:02x}"
-    return structs.replace(options, traceparent=traceparent)
+    tracestate = vendor_state(span.trace_state.to_header())
+    return structs.replace(options, traceparent=traceparent, tracestate=tracestate)
 
 
 def _check_join_field(socket: Socket, payloads: Sequence[Payload]) -> None:

@@ -29,6 +29,7 @@ from flowctl.model.calls.separate_runs import started_events
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.canvas import calls_below_root
+from flowctl.portable.tasks.derived_ids import vendor_state
 from flowctl.state.calls.app_requests import write_requests
 from flowctl.state.calls.call_owners import end_claims, note_interruptions
 from flowctl.state.calls.call_rows import (
@@ -430,6 +431,7 @@ def _attempt(outcome: Finished, row: Row, find_canvas: canvas_links.FindCanvas) 
         bool(outcome.pointer or (outcome.launch and outcome.launch.canvas.outer)),
         is_caught=call.is_caught,
         is_poll=outcome.is_poll,
+        tracestate=outcome.tracestate and vendor_state(outcome.tracestate),
         is_retried=outcome.is_retried,
         is_expected=bool(call.failure and call.failure.is_expected),
         links=_links(outcome, find_canvas)

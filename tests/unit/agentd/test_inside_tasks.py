@@ -286,6 +286,15 @@ async def f():
 
 
 @pytest.mark.slow
+def test_spans_of_the_code_have_the_tracestate_of_the_run(load: Any) -> None:
+    code = SPANS + "def g(): return tracer.start_span('work').context.trace_state.to_header()"
+    bench = load(code, "g", paths=site.getsitepackages())
+    traceparent = f"00-{'a' * 32}-{'b' * 16}-01"
+    for state in ("", "ot=th:8,shop=1"):
+        assert bench.result("g", traceparent=traceparent, tracestate=state) == state
+
+
+@pytest.mark.slow
 def test_spans_of_the_code_are_children_of_the_exported_span(load: Any) -> None:
     bench = load(SPANS, "f", paths=site.getsitepackages())
     document = dict.fromkeys(("parent", "socket", "plug", "worker", "agent"), "") | {

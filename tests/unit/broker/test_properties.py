@@ -35,6 +35,7 @@ def test_flowctl_headers_have_the_prefix() -> None:
         reason="timeout",
         origin="q",
         traceparent="00-1-2-3",
+        tracestate="a=1",
         extra={"mine": "x"},
     )
     assert to_properties(sent)["headers"] == {
@@ -50,6 +51,7 @@ def test_flowctl_headers_have_the_prefix() -> None:
         "x-fc-reason": "timeout",
         "x-fc-origin": "q",
         "traceparent": "00-1-2-3",
+        "tracestate": "a=1",
     }
 
 

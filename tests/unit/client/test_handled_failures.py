@@ -117,7 +117,7 @@ def test_a_retry_without_a_dead_letter_keeps_the_priority_and_the_trace(flow: Lo
     control = flow._control
     store.send("bystander")
     socket = control.store.flows.socket("tasks.store", "docs")
-    options = SendOptions(priority="high", traceparent=traceparent)
+    options = SendOptions(priority="high", traceparent=traceparent, tracestate="shop=1")
     sent = calls.send(control, socket, [Payload(b'"a"')], options)
     flow.advance("1s")
     (call,) = [call for call in failed(flow) if call.id in sent]
@@ -127,6 +127,7 @@ def test_a_retry_without_a_dead_letter_keeps_the_priority_and_the_trace(flow: Lo
 
     (retried,) = [other for other in failed(flow) if other.id == repeat.id != call.id]
     assert (retried.failure.priority, retried.failure.traceparent) == ("high", traceparent)
+    assert retried.failure.tracestate == "shop=1"
 
 
 def test_a_replay_by_tag_warns_too(flow: LocalFlow) -> None:

@@ -119,6 +119,8 @@ def span_of(document: Mapping[str, Any]) -> Span | None:
         ),
     }
 
+    if state := document.get("tracestate"):
+        span["traceState"] = state
     if document["status"] != CallStatus.FINISHED:
         span["status"] = {"code": _ERROR, "message": document["error"]}
     return span
