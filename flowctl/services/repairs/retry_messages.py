@@ -136,8 +136,12 @@ class RetryMessages:
         argument = call.argument if call.failure and call.failure.reason == JOIN_TIMEOUT else ""
         message = structs.replace(message, parent=call.parent, plug=call.plug, argument=argument)
         if failure := call.failure:
-            priority, traceparent = failure.priority or "", failure.traceparent or ""
-            message = structs.replace(message, priority=priority, traceparent=traceparent)
+            message = structs.replace(
+                message,
+                priority=failure.priority or "",
+                traceparent=failure.traceparent or "",
+                tracestate=failure.tracestate or "",
+            )
         return message
 
 
@@ -155,7 +159,9 @@ def _as_same_step(control: Control, call: Call, message: Message, position: str)
         canvas = canvases[0]
         step = at(canvas.program, pointer.path)
         priority = step.priority if isinstance(step, Step) and step.priority else canvas.priority
-        message = structs.replace(message, traceparent=canvas.traceparent, priority=priority)
+        message = structs.replace(
+            message, traceparent=canvas.traceparent, tracestate=canvas.tracestate, priority=priority
+        )
     return structs.replace(_as_same_call(call, message), canvas=position, cleans_up=cleans_up)
 
 
