@@ -11,6 +11,12 @@ RUN VIRTUAL_ENV=/opt/flowctl /opt/flowctl/bin/uv pip install --no-cache --compil
 
 FROM $BASE
 RUN useradd --uid 1000 --user-group --create-home --home-dir /var/lib/flowctl flowctl
+# The users that an agent with capabilities gives to apps.
+RUN number=60706; while [ $number -le 61183 ]; do \
+        echo "flowctl-app-$number:x:$number:$number::/nonexistent:/bin/sh" >> /etc/passwd; \
+        echo "flowctl-app-$number:x:$number:" >> /etc/group; \
+        number=$((number + 1)); \
+    done
 COPY --from=build /opt/flowctl /opt/flowctl
 ENV PATH=/opt/flowctl/bin:$PATH FLOWCTL_HOME=/var/lib/flowctl
 # As a number, so that Kubernetes can tell that it is not root.

@@ -23,6 +23,10 @@ x-agent: &agent
   <<: *flowctl
   pull_policy: never
   depends_on: [scheduler]
+  # With these rights, the agent runs each app as a user of its own. Apps get none of them.
+  user: "0"
+  cap_drop: [ALL]
+  cap_add: [CHOWN, DAC_OVERRIDE, FOWNER, KILL, SETGID, SETUID, SYS_PTRACE]
   # At least 15 seconds more than --drain-timeout, the time that running calls have to end.
   stop_grace_period: 60s
 

@@ -21,6 +21,7 @@ from agentd.daemon import Daemon
 from agentd.execution import worker_timeouts
 from agentd.host.host_extensions import HostExtensions
 from agentd.host.host_offer import HostOffer, parse_gpus, parse_memory
+from agentd.host.isolation import Isolation
 from agentd.host.resources import measure_host
 from agentd.host.written_copies import WrittenCopies
 from agentd.log_server import LogServer
@@ -34,13 +35,14 @@ from agentd.supervisor.worker_processes import WorkerProcesses
 from agentd.system import instance_lock
 from agentd.worker.executors.cgroups import enable_memory_limits
 from flowctl.base.clock import SystemClock
-from flowctl.base.config.settings import Settings, load
+from flowctl.base.config import app_settings, toml_source
+from flowctl.base.config.settings import REPLACED, Settings, load
 from flowctl.base.daemons import log
 from flowctl.base.daemons.daemon_options import add_health_options, add_version_option, epilog
 from flowctl.base.daemons.hardening import hide
 from flowctl.base.daemons.workers import agent_folder, agent_lock
 from flowctl.base.deferred_imports import load_own_modules
-from flowctl.errors import FlowError, InvalidInput
+from flowctl.errors import FlowError, InvalidInput, Misconfigured
 from flowctl.model.cluster.labels import check_labels
 from flowctl.model.cluster.reports import AgentBeat
 from flowctl.model.synonyms import option
@@ -97,6 +99,7 @@ def run(settings: Settings, options: argparse.Namespace) -> int:
     """
     name = _check_name(settings.agent)
     check_patterns(settings.allowed_sources)
+    _check_replaced_settings(settings)
     settings.paths.make()
     settings = replace(settings, secret_keys=lasting_keys(settings))
     enable_memory_limits()
@@ -105,6 +108,19 @@ def run(settings: Settings, options: argparse.Namespace) -> int:
         return _assemble(settings, name, options).run()
     finally:
         os.close(lock)
+
+
+def _check_replaced_settings(settings: Settings) -> None:
+    """Refuse to move the apps of named users to other users, where they would lack their files."""
+    document = toml_source.read(settings.config).document
+    named = [
+        name for name in REPLACED if document.get(name) or os.environ.get(f"FLOWCTL_{name.upper()}")
+    ]
+    if named and not settings.app_users:
+        raise Misconfigured(
+            f"{named[0]} is no setting any more: each app runs as a user of its own",
+            remedy='remove it; to keep the user of an app, write app_users = ["APP=USER"]',
+        )
 
 
 def lasting_keys(settings: Settings) -> Path:
@@ -131,11 +147,20 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
     inbox = SimpleQueue[QueueItem]()
     description = _describe(name, options)
     opener = partial(open_control, settings, name=f"agentd {name}")
+    isolation = Isolation(settings, clock)
+    isolation.open_folders()
+    _log.info("%s", isolation.describe())
+
     worker_processes = WorkerProcesses(
-        settings, name, program=WORKER, environ=os.environ, preloaded=PRELOADED
+        settings,
+        name,
+        program=WORKER,
+        environ=os.environ,
+        preloaded=PRELOADED,
+        is_current=isolation.is_current,
     )
     machine = _machine(name, options)
-    cache = CacheKeeper(settings, machine, inbox.put, clock)
+    cache = CacheKeeper(settings, machine, inbox.put, clock, isolation)
     log_server = LogServer(
         opener,
         name,
@@ -147,6 +172,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
     host_offer = HostOffer(worker_processes.folder, memory=options.memory, gpus=options.gpu_devices)
     extensions = HostExtensions(settings.paths.data / f"extensions-{quote(name)}.json")
     copies = WrittenCopies(settings.paths.cache, clock)
+    named_users = app_settings.values_in(settings.app_users)
     state_sync = StateSync(
         opener,
         description,
@@ -154,7 +180,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
         clock=clock,
         folder=settings.paths.data,
         measure_host=lambda folder: structs.replace(
-            measure_host(folder, host_offer.current(), copies.current(), settings.allowed_users),
+            measure_host(folder, host_offer.current(), copies.current(), named_users),
             heartbeat_interval=options.interval,
             cache_shortage=cache.shortage,
         ),

@@ -25,7 +25,7 @@ from agentd.machine.daemon_actions import (
     UpdateProject,
     WatchQueues,
 )
-from agentd.machine.idle_deployments import is_waking, spare_interpreter
+from agentd.machine.idle_deployments import is_waking, spare_kind
 from agentd.machine.inputs import (
     Adopted,
     AssignmentsRead,
@@ -240,7 +240,7 @@ class Daemon:
         # Preparing the next one would take CPU time from a call that waits.
         if not any(is_waking(state, now) for state in states):
             self._next_spare = now + SPARE_INTERVAL
-            self._worker_processes.keep_spare(spare_interpreter(states))
+            self._worker_processes.keep_spare(spare_kind(states))
 
     def _exit(self, command: Exit) -> None:
         start = f"`{systemd.START_AGENT}`" if systemd.is_service() else "agentd"

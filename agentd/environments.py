@@ -15,15 +15,17 @@ import shutil
 import sys
 from collections.abc import Callable, Collection, Mapping
 from datetime import datetime
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
 
 from agentd.containers import images, interpreter
 from agentd.containers.packages import install
-from agentd.execution.os_user import OsUser, find_user, task_users
+from agentd.execution import ownership
+from agentd.execution.sandbox import Sandbox
 from agentd.execution.variables import secret_value, selected_variables
 from agentd.host import cache_use, checkout_owners, lasting_folders, user_builds, written_copies
 from agentd.host.cache_cleaning import Cleaning
@@ -39,6 +41,7 @@ from agentd.provisioning.mirrors import NO_REDIRECTS, git_settings
 from agentd.provisioning.packages import CodePackages, Packages
 from agentd.provisioning.sources import Code, fetch_code
 from flowctl.base.clock import Clock, SystemClock
+from flowctl.base.config import app_settings
 from flowctl.base.config.settings import Settings, load
 from flowctl.base.system.programs import python_of, scripts_of
 from flowctl.errors import BuildFailed, Denied, InvalidInput
@@ -48,12 +51,15 @@ from flowctl.model.networks import snapshots
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
 from flowctl.model.networks.python_versions import USE_NEWER, why_too_old
 from flowctl.model.networks.snapshots import Blobs
+from flowctl.portable.tasks.lasting_folder import IN_HOME
 from flowctl.recipe.dependencies.pyproject import allows
 from flowctl.recipe.load.nodes import is_without_code
 from flowctl.recipe.syntax import requirements
 from flowctl.services.control import Control, open_control
+lazy from agentd.host.isolation import Isolation
 
 _SHEBANG_BYTES = 1 << 20
+_separate_once = lru_cache(ownership.separate_modules)
 
 
 def build(
@@ -62,10 +68,12 @@ def build(
     settings: Settings | None = None,
     clock: Clock | None = None,
     claim: Callable[[BuiltEnvironment], None] | None = None,
+    isolation: Isolation | None = None,
 ) -> BuiltEnvironment:
     """Build the code and packages of a deployment on this host, or reuse a build.
 
-    `claim` gets the result while nothing can remove it; see `cache_use`.
+    `claim` gets the result while nothing can remove it; see `cache_use`. Without `isolation`, as in
+    a local run, the code gets no sandbox.
 
     Raises:
         BuildFailed: code or packages cannot be fetched; the reason ends with the last lines of
@@ -82,12 +90,8 @@ def build(
     try:
         check_assignment(assignment, settings.allowed_sources)
         check_requirements(spec)
-        _builder(spec, settings)
         with cache_use.running_build(settings.paths.cache, clock):
-            with open_control(settings, name="agentd build") as control:
-                files = _lasting_folder(assignment, control)
-                code = _fetch(assignment, Path(files).name, control, log, clock)
-            built = replace(_environment(assignment, code, settings, log, clock), files=files)
+            built = _provide(assignment, _Build(settings, log, clock), isolation)
 
             if claim:
                 claim(built)
@@ -102,19 +106,74 @@ def build(
         raise
 
 
-def _builder(spec: ProcessorSpec, settings: Settings) -> OsUser | None:
-    """Return the user that installs the packages of a processor; None for that of the agent.
+class _Build(NamedTuple):
+    """What each step of a build needs."""
 
-    Raises:
-        Denied: this host requires `run_as`, and refuses the processor.
-    """
-    return find_user(spec, task_users(settings)) if settings.require_run_as else None
+    settings: Settings
+    log: BuildLog
+    clock: Clock
+    sandbox: Sandbox | None = None
+
+
+def _provide(
+    assignment: Assignment, build: _Build, isolation: Isolation | None
+) -> BuiltEnvironment:
+    with open_control(build.settings, name="agentd build") as control:
+        files = _lasting_folder(assignment, control)
+        sandbox = _sandbox(assignment, control, files, isolation)
+        code, is_new = _fetch(assignment, Path(files).name, control, build.log, build.clock)
+
+    if sandbox and code.checkout:
+        checkout = build.settings.paths.cache / "checkouts" / code.checkout
+        if is_new:
+            sandbox.give(checkout)
+        sandbox = _with_checkout(sandbox, checkout)
+
+    built = _environment(assignment, code, build._replace(sandbox=sandbox))
+    return replace(built, files=_files_for(sandbox, files))
+
+
+def _sandbox(
+    assignment: Assignment, control: Control, files: str, isolation: Isolation | None
+) -> Sandbox | None:
+    network = assignment.processor.network
+    if isolation is None:
+        return None
+
+    def find_app() -> str:
+        # A built-in processor has no files, but its variables could load code.
+        return Path(files or lasting_folders.prepare(control, network)).name
+
+    sandbox = isolation.sandbox(control, assignment, find_app)
+    return sandbox and replace(sandbox, files=files)
+
+
+def _with_checkout(sandbox: Sandbox, checkout: Path) -> Sandbox:
+    """Let an app use a checkout; its worker takes it over when no former worker needs it."""
+    user = sandbox.user
+    if user is None:
+        _separate_once(checkout)
+    elif ownership.owner_of(checkout) != user.uid:
+        ownership.separate_modules(checkout)
+        ownership.lend(checkout, user.uid, user.gid)
+
+    return replace(sandbox, checkouts=tuple(dict.fromkeys([*sandbox.checkouts, str(checkout)])))
+
+
+def _files_for(sandbox: Sandbox | None, files: str) -> str:
+    """Return the lasting folder as tasks know it: a named user may have one in its home."""
+    if not (sandbox and sandbox.user and files):
+        return files
+
+    in_home = Path(sandbox.user.home, IN_HOME, Path(files).name)
+    is_named = not sandbox.user.home.startswith(sandbox.folder)
+    return str(in_home) if is_named and not sandbox.container_user and in_home.is_dir() else files
 
 
 def _fetch(
     assignment: Assignment, network_id: str, control: Control, log: BuildLog, clock: Clock
-) -> Code:
-    """Fetch the code, and record the files of its checkout before any task runs in it."""
+) -> tuple[Code, bool]:
+    """Fetch the code, and return whether its checkout is new; record its files before tasks run."""
     source = assignment.processor.spec.source
     network = assignment.processor.network
     cache = control.settings.paths.cache
@@ -140,7 +199,7 @@ def _fetch(
         return folder
 
     if not source.has_checkout:
-        return fetch_code(source, cache=cache, log=log, clock=clock)
+        return fetch_code(source, cache=cache, log=log, clock=clock), False
     try:
         code = fetch_code(
             source, cache=cache, log=log, clock=clock, allowed=allowed, read=read, place=place
@@ -149,35 +208,46 @@ def _fetch(
         for folder in filter(Path.exists, new_checkouts):
             written_copies.record_new(cache, folder.name)
     written_copies.record_use(cache, code.checkout, network, uploaded if source.snapshot else None)
-    return code
+    return code, bool(new_checkouts)
 
 
 def _lasting_folder(assignment: Assignment, control: Control) -> str:
     if is_without_code(assignment.processor.spec):
         return ""
 
-    user = task_users(control.settings).user_of(assignment.processor.spec)
-    agent = assignment.deployment.agent
-    return lasting_folders.prepare(control, assignment.processor.network, agent, user)
+    network = assignment.processor.network
+    user = next(iter(app_settings.values_for(control.settings.app_users, network)), "")
+    return lasting_folders.prepare(control, network, assignment.deployment.agent, user)
 
 
-def _environment(
-    assignment: Assignment, code: Code, settings: Settings, log: BuildLog, clock: Clock
-) -> BuiltEnvironment:
+def _environment(assignment: Assignment, code: Code, build: _Build) -> BuiltEnvironment:
+    settings, log, clock, sandbox = build
     spec = assignment.processor.spec
     cache = settings.paths.cache
     variables = partial(selected_variables, assignment, str(settings.secret_keys))
     needs = CodePackages(spec.source, code, cache, log, variables, assignment.processor.network)
     if spec.container.image:
-        return _build_container(assignment, code, needs, settings, log, clock)
+        return _build_container(assignment, code, needs, build)
     if spec.interpreter:
-        return _existing(spec.interpreter, code, cache, log)
+        existing = _existing(spec.interpreter, code, cache, log)
+        return replace(existing, sandbox=_with_interpreter(sandbox, spec.interpreter))
     started = clock.now().timestamp()
     try:
-        return _build(spec, code, needs, settings, log, clock)
+        return _build(spec, code, needs, build)
     finally:
         if code.checkout:
             written_copies.record_build_output(cache, code.checkout, started)
+
+
+def _with_interpreter(sandbox: Sandbox | None, python: str) -> Sandbox | None:
+    """Let an app use an interpreter.
+
+    Raises:
+        Denied: its user cannot reach it.
+    """
+    if sandbox and sandbox.user:
+        sandbox.check_reach(python)
+    return sandbox and replace(sandbox, interpreter=python)
 
 
 def log_path(spec: ProcessorSpec, settings: Settings) -> Path:
@@ -241,14 +311,8 @@ def _existing(python: str, code: Code, cache: Path, log: BuildLog) -> BuiltEnvir
     )
 
 
-def _build(
-    spec: ProcessorSpec,
-    code: Code,
-    needs: CodePackages,
-    settings: Settings,
-    log: BuildLog,
-    clock: Clock,
-) -> BuiltEnvironment:
+def _build(spec: ProcessorSpec, code: Code, needs: CodePackages, build: _Build) -> BuiltEnvironment:
+    settings, log, clock, sandbox = build
     cache = settings.paths.cache
     allowed = settings.allowed_sources
     base, python_note = needs.interpreter(spec.python)
@@ -257,16 +321,17 @@ def _build(
     python = base.path
     venv = ""
     ingredients = (packages.requirements, _platform(base), *packages.inputs)
-    if user := _builder(spec, settings):
-        ingredients += (f"user {user.name}",)
+    if sandbox := _with_interpreter(sandbox, base.path):
+        ingredients += (_owner(sandbox),)
 
     if not (packages.is_empty and _is_clean()):
         venv = _digest(msgspec.json.encode(ingredients))
         git = git_settings(NO_REDIRECTS) if allowed else {}
         folder = cache / "venvs" / venv
-        if user:
+        if sandbox:
             job = user_builds.Job(folder, base.path, packages, git)
-            python = user_builds.provide(job, user, cache, log, clock)
+            python = user_builds.provide(job, sandbox, cache, log, clock)
+            sandbox = replace(sandbox, packages=str(folder / "env"))
         else:
             python = _venv(folder, base, packages, log, clock, git)
 
@@ -275,20 +340,22 @@ def _build(
     log.write(f"ready: {_describe(code, python)}")
     note = "\n".join(filter(None, (code.note, python_note)))
     return BuiltEnvironment(
-        python=python, paths=packages.paths, commit=code.commit, key=key, note=note
+        python=python, paths=packages.paths, commit=code.commit, key=key, note=note, sandbox=sandbox
     )
 
 
+def _owner(sandbox: Sandbox) -> str:
+    """Return what makes a build that of one app, which can change its files."""
+    return f"{sandbox.folder} {sandbox.user.uid if sandbox.user else ''}"
+
+
 def _build_container(
-    assignment: Assignment,
-    code: Code,
-    needs: CodePackages,
-    settings: Settings,
-    log: BuildLog,
-    clock: Clock,
+    assignment: Assignment, code: Code, needs: CodePackages, build: _Build
 ) -> BuiltEnvironment:
     """Fetch the image, and install the packages for it."""
+    settings, log, clock, sandbox = build
     spec = assignment.processor.spec
+    container = sandbox.container(spec.container) if sandbox else spec.container
     cache = settings.paths.cache
     allowed = settings.allowed_sources
 
@@ -296,7 +363,7 @@ def _build_container(
     is_program = spec.source.kind is SourceKind.COMMAND
     python = interpreter.prepare(cache, log, clock) if is_program else ""
     image = images.prepare(
-        spec.container,
+        container,
         login,
         cache=cache,
         log=log,
@@ -311,9 +378,11 @@ def _build_container(
 
     packages = needs.packages(check_requirements(spec), image.python, allowed)
     ingredients = (image.id, packages.requirements, *packages.inputs)
+    if sandbox:
+        ingredients += (_owner(sandbox),)
     folder = "" if packages.is_empty else _digest(msgspec.json.encode(ingredients))
     if folder:
-        install(cache / "venvs" / folder, packages, image, spec.container, log, clock)
+        install(cache / "venvs" / folder, packages, image, container, log, clock, sandbox)
 
     key = _digest(msgspec.json.encode((code.identity, *ingredients, *filter(None, [python]))))
     use = Parts(folder, code.checkout, code.mirror, image.id, Path(python).name)
@@ -330,6 +399,7 @@ def _build_container(
         engine=image.engine,
         image=image.id,
         preload=image.preload,
+        sandbox=sandbox,
     )
 
 

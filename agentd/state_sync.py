@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from agentd.containers.engine import engine_name, find_engine
-from agentd.execution.os_user import task_users
 from agentd.host import processes, resources
 from agentd.host.host_extensions import with_facts
 from agentd.host.host_load import HostLoad
@@ -246,7 +245,6 @@ class StateSync(threading.Thread):
                 labels=with_facts(self._description.labels, extensions),
                 resources=msgspec.structs.replace(
                     measured,
-                    users=task_users(control.settings),
                     clock_offset=offset,
                     extensions=extensions,
                     written_copies=copies,

@@ -7,20 +7,26 @@ another Python is also imported once, because it may need a module that only the
 This is the one part of an agent that reads the database before its migration.
 """
 
+import dataclasses
+import json
 import secrets
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from agentd import environments
+from msgspec.structs import replace
+
+from agentd import environments, upgrade_settings
 from agentd.execution import cluster_variables
 from agentd.execution.identity import Identity
-from agentd.execution.os_user import remove_scratch, task_users
+from agentd.execution.sandbox import Sandbox
 from agentd.host import cache_use, processes
+from agentd.host.isolation import Isolation
 from agentd.local.contained import ContainedCode
 from agentd.machine.inputs import BuiltEnvironment
 from agentd.supervisor.cache_keeper import claims_file
+from flowctl.base.config import app_settings
 from flowctl.base.config.settings import load
 from flowctl.base.config.tls import check_broker
 from flowctl.base.daemons.hardening import hide, keep_capabilities
@@ -30,30 +36,72 @@ from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import DeploymentStatus, Desired
+from flowctl.recipe.load.nodes import is_without_code
 from flowctl.services.control import Control, open_control
 
 LOAD_LIMIT = 600.0
 """Seconds for the import of a processor's code."""
+_AS_VARIABLE = (
+    " (the earlier release refuses it in its file, so set it as a variable such as "
+    "FLOWCTL_APP_USERS with `systemctl edit flowctl-agentd`)"
+)
 _OWN_VERSION = f"{sys.version_info.major}.{sys.version_info.minor}"
 
 
-def check(control: Control, earlier_version: str) -> Iterator[FlowError]:
+def check(
+    control: Control, earlier_version: str, *, gets_users: bool = False
+) -> Iterator[FlowError]:
     """Yield an error for each processor that would not work.
 
-    `earlier_version` is that of the Python of the present agent, such as 3.11.
+    `earlier_version` is that of the Python of the present agent, such as 3.11. With
+    `gets_users`, its apps run as the user of the agent, and so may lose what their import needs.
     """
     is_moving = earlier_version != _OWN_VERSION
-    for assignment in _assignments(control, includes_stopped=is_moving):
+    assignments = list(_assignments(control, includes_stopped=is_moving or gets_users))
+    if gets_users:
+        control = _with_needs_of_apps(control, assignments)
+
+    isolation = Isolation(control.settings, control.clock)
+    isolation.open_folders(with_files=False)
+
+    for assignment in assignments:
         name = address_of(assignment.processor.network, assignment.processor.name)
         try:
-            environment = environments.build(assignment, settings=control.settings)
-            if is_moving and _needs_import(assignment, environment):
+            environment = environments.build(
+                assignment, settings=control.settings, isolation=isolation
+            )
+            _check_volumes(assignment, environment.sandbox)
+            if _needs_import(assignment, environment, is_moving=is_moving, gets_users=gets_users):
                 _import(control, assignment, environment)
         except FlowError as error:
             yield _explain(name, error, assignment, earlier_version, _applier(control))
         else:
             for line in environment.note.splitlines():
                 _print(f"warning: {name}: {line}")
+
+
+def _with_needs_of_apps(control: Control, assignments: list[Assignment]) -> Control:
+    """Return a control with the settings that the host will get, and print these for the switch."""
+    settings = upgrade_settings.with_needs_of_apps(control, assignments)
+    found = {"app_users": settings.app_users, "allowed_volumes": settings.allowed_volumes}
+    _print(app_settings.FOUND + json.dumps(found))
+    return dataclasses.replace(control, settings=settings)
+
+
+def _check_volumes(assignment: Assignment, sandbox: Sandbox | None) -> None:
+    """Check that the user of an app may use the folders that its container mounts."""
+    user = sandbox and sandbox.user
+    for volume in assignment.processor.spec.container.volumes:
+        source, _, *options = volume.split(":")
+        if (
+            user
+            and source.startswith("/")
+            and not user.may_use(Path(source), writes="ro" not in options)
+        ):
+            raise Refused(
+                f"its user {user.uid} may not use the volume {source}",
+                remedy=f"chown -R {user.uid}:{user.gid} {source}",
+            )
 
 
 def _assignments(control: Control, *, includes_stopped: bool) -> Iterator[Assignment]:
@@ -98,17 +146,22 @@ def _deployment(control: Control, processor: Processor) -> Deployment:
     )
 
 
-def _needs_import(assignment: Assignment, environment: BuiltEnvironment) -> bool:
-    """Return whether code gets the Python of this agent; the running calls have the GPUs."""
+def _needs_import(
+    assignment: Assignment, environment: BuiltEnvironment, *, is_moving: bool, gets_users: bool
+) -> bool:
+    """Return whether code gets a sandbox or the agent's Python; the running calls have the GPUs."""
     if environment.image or assignment.processor.spec.resources.gpu:
         return False
-    return Path(environment.python).resolve() == Path(sys.executable).resolve()
+    if gets_users and environment.sandbox:
+        return not is_without_code(assignment.processor.spec)
+    return is_moving and Path(environment.python).resolve() == Path(sys.executable).resolve()
 
 
 def _import(control: Control, assignment: Assignment, environment: BuiltEnvironment) -> None:
     """Start an executor as a worker would, but without the hooks: the app is running."""
     settings = control.settings
-    users = task_users(settings)
+    sandbox = environment.sandbox and _without_files(environment.sandbox)
+    offered = cluster_variables.offered_to(assignment.processor.spec, settings)
     with TemporaryDirectory(prefix="check-", dir=settings.paths.run) as folder:
         identity = Identity(
             worker=assignment.deployment.name,
@@ -119,15 +172,14 @@ def _import(control: Control, assignment: Assignment, environment: BuiltEnvironm
             paths=environment.paths,
             status=f"{folder}/worker.status",
             commit=environment.commit,
-            files=environment.files,
+            files=sandbox.temporary if sandbox else environment.files,
             imports_only=True,
             token=secrets.token_hex(16),
             secret_keys=str(settings.secret_keys),
             allowed_sources=settings.allowed_sources,
-            allowed_users=users.allowed,
-            require_run_as=users.is_required,
+            sandbox=sandbox,
             cache=str(settings.paths.cache),
-            cluster_variables=cluster_variables.offered_to(assignment.processor.spec, settings),
+            cluster_variables={} if sandbox else offered,
         )
 
         try:
@@ -136,7 +188,13 @@ def _import(control: Control, assignment: Assignment, environment: BuiltEnvironm
             raise Refused(error.message) from error  # its remedy is for local runs
         finally:
             processes.kill_family(identity.token)
-            remove_scratch(identity.token)
+            if sandbox:
+                sandbox.remove_worker(identity.token)
+
+
+def _without_files(sandbox: Sandbox) -> Sandbox:
+    """Return a sandbox that takes nothing from the running workers; the build has lent the code."""
+    return replace(sandbox, files="", checkouts=() if sandbox.user else sandbox.checkouts)
 
 
 def _applier(control: Control) -> str:
@@ -156,6 +214,8 @@ def _explain(
         cause += f" (log: {log})"
 
     remedy = error.remedy or "correct the app"
+    if "app_users" in remedy or "allowed_volumes" in remedy:
+        remedy += _AS_VARIABLE
     if is_moving:
         remedy += f', or keep its Python with python="{earlier}"'
     place = f"on Python {_OWN_VERSION}" if is_moving else "with the new version"
@@ -176,12 +236,14 @@ def main(earlier: str) -> int:
 
     # Its interpreter may be gone, or may have another version after an upgrade of the system.
     library = next(Path(earlier).glob("lib/python3.*"), Path(_OWN_VERSION))
+    gets_users = not (library / "site-packages/agentd/execution/sandbox.py").exists()
     try:
         settings = load()
         settings.paths.make()
         check_broker(settings.broker)  # the check itself connects only to the database
         with open_control(settings, name="agentd check") as control:
-            errors = list(check(control, library.name.removeprefix("python")))
+            version = library.name.removeprefix("python")
+            errors = list(check(control, version, gets_users=gets_users))
     except FlowError as error:
         errors = [Refused(f"its apps cannot be checked: {error.message}", remedy=error.remedy)]
 

@@ -4,11 +4,13 @@ import os
 import secrets
 import shlex
 import shutil
+import subprocess
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
+from agentd.execution.sandbox import ConfinedContainer
 from agentd.provisioning.builds import BuildLog, run, tool_environment
 from flowctl.base.system import procfs
 from flowctl.errors import BuildFailed
@@ -22,6 +24,7 @@ _PODMAN_SERVICE = ("CONTAINER_HOST", "CONTAINER_CONNECTION")
 """Variables with which podman uses a service, which starts the containers."""
 MOUNT = "/run/flowctl"
 """The folder in containers where flowctl mounts its files."""
+_INFO_SECONDS = 60.0
 OWNER_LABEL = "flowctl.agent"
 """Label of all containers: the folder of the agent."""
 WORKER_LABEL = "flowctl.worker"
@@ -68,6 +71,33 @@ def engine_name(engine: str) -> str:
     return Path(engine).name
 
 
+@cache
+def is_rootless(engine: str) -> bool:
+    """Return whether an engine runs without root, and so gives users other numbers.
+
+    Raises:
+        BuildFailed: it does not answer.
+    """
+    if not engine:
+        return False
+
+    is_podman = engine_name(engine) == "podman"
+    field = "{{.Host.Security.Rootless}}" if is_podman else "{{.SecurityOptions}}"
+    try:
+        answer = subprocess.check_output(
+            [engine, "info", f"--format={field}"],
+            stdin=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            env=engine_environment(),
+            timeout=_INFO_SECONDS,
+            text=True,
+        )
+    except (OSError, subprocess.SubprocessError) as error:
+        reason = str(getattr(error, "stderr", "") or error).strip()
+        raise BuildFailed(f"{engine_name(engine)} does not answer: {reason}") from error
+    return ("true" if is_podman else "rootless") in answer
+
+
 def engine_environment() -> dict[str, str]:
     """Return the variables for the engine's program: no credentials of flowctl."""
     engine_variables = {
@@ -104,6 +134,8 @@ def run_command(
         command.append(f"--network={container.network}")
     if container.user:
         command.append(f"--user={container.user}")
+    if isinstance(container, ConfinedContainer):
+        command += ["--cap-drop=ALL", "--security-opt=no-new-privileges"]
     entrypoint, *arguments = [*shlex.split(container.entrypoint), *program]
     return [*command, f"--entrypoint={entrypoint}", image, *arguments]
 

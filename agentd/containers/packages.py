@@ -6,15 +6,20 @@ So the packages fit the Python and the libraries of the image, whatever this hos
 import os
 import re
 import shutil
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 from msgspec import structs
 
 from agentd.containers.engine import engine_name, mount_option, run_command, run_for_build
 from agentd.containers.images import Image, has_no_python
 from agentd.containers.interpreter import IN_IMAGE
+from agentd.execution.sandbox import ConfinedContainer, Sandbox
 from agentd.provisioning import installation
 from agentd.provisioning.builds import PROXIES, BuildLog, build_once, tool_environment
 from agentd.provisioning.index_settings import IndexSettings
@@ -36,6 +41,7 @@ def install(
     container: Container,
     log: BuildLog,
     clock: Clock,
+    sandbox: Sandbox | None = None,
 ) -> None:
     """Install packages into a folder of the cache, unless it exists.
 
@@ -47,12 +53,56 @@ def install(
         scratch = work.resolve() / "flowctl-build"
         scratch.mkdir()
         runner = _Runner(scratch, packages, image, container, log)
-        site = Site(IN_IMAGE, runner.run, tools=scratch / "tools", is_host=False)
-        installation.install(site, scratch / "environment", packages, log, clock)
-        _take_packages(scratch / "environment", work)
-        shutil.rmtree(scratch)
+        if sandbox is None:
+            _fill(work, runner.run, packages, log, clock)
+            return
 
+        for place in runner.local_packages():
+            if not any(map(Path(place).resolve().is_relative_to, own)):
+                sandbox.check_reach(place, is_mounted=True)
+        sandbox.give(work)
+
+        # The tools may leave links to anywhere, so only the engine gets the agent's rights.
+        with ThreadPoolExecutor(1, "build") as agent, log.writer() as write:
+            agent.submit(int).result()  # a thread that started later would be confined
+
+            def run(*arguments: Any) -> str:
+                return agent.submit(runner.run, *arguments).result()
+
+            filling = partial(_fill, work, run, packages, _OpenLog(log, write), clock)
+            sandbox.run_in_thread(filling, [work])
+
+    own = [Path(checkout).resolve() for checkout in sandbox.checkouts] if sandbox else []
     build_once(folder, fill, clock=clock)
+    if sandbox:
+        sandbox.give(folder)  # a rollback of the host takes it away
+
+
+def _fill(
+    work: Path, run: Callable[..., str], packages: Packages, log: BuildLog, clock: Clock
+) -> None:
+    scratch = work.resolve() / "flowctl-build"
+    site = Site(IN_IMAGE, run, tools=scratch / "tools", is_host=False)
+    installation.install(site, scratch / "environment", packages, log, clock)
+    _take_packages(scratch / "environment", work)
+    shutil.rmtree(scratch)
+
+
+class _OpenLog(BuildLog):
+    """A log for a thread that may not open its file."""
+
+    def __init__(self, log: BuildLog, write: Callable[[str], None]) -> None:
+        self._log = log
+        self._write = write
+        super().__init__(log.path, log.secrets)
+
+    def hide(self, secrets: Sequence[str]) -> None:
+        super().hide(secrets)
+        self._log.hide(secrets)
+
+    @contextmanager
+    def writer(self) -> Iterator[Callable[[str], None]]:
+        yield self._write
 
 
 @dataclass(frozen=True)
@@ -106,6 +156,8 @@ class _Runner:
         # them.
         is_podman = engine_name(self.image.engine) == "podman"
         user = "0" if is_podman else f"{os.getuid()}:{os.getgid()}"
+        if isinstance(self.container, ConfinedContainer):
+            user = self.container.user
         # Code without a network needs its packages all the same.
         network = "" if self.container.network == "none" else self.container.network
 
@@ -127,6 +179,10 @@ class _Runner:
         """Yield the places of this host that contain pip and required packages."""
         if wheel := bundled_pip():
             yield str(wheel)
+        yield from self.local_packages()
+
+    def local_packages(self) -> Iterator[str]:
+        """Yield the folders of this host that contain required packages."""
         for local in filter(None, map(local_package, self.packages.requirements)):
             path = Path(local.path)
             yield str(path if path.is_dir() else path.parent)

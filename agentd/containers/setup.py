@@ -25,6 +25,7 @@ from agentd.execution.launch import PROGRAM
 from agentd.execution.os_user import share_tree
 from flowctl import portable
 from flowctl.errors import Refused
+from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
 
 SCRATCH = "/tmp"
@@ -59,6 +60,7 @@ def launcher(
     spec: ProcessorSpec, identity: Identity, scratch: Path, values: Path, env: Mapping[str, str]
 ) -> Callable[[int], ContainedExecutor]:
     """Return a function that starts an executor in a container, given its permits' descriptor."""
+    container = _container(spec, identity)
     python = python_command(spec, identity)
     if python and identity.preload:
         env = {interpreter.PRELOAD: identity.preload} | dict(env)
@@ -75,7 +77,7 @@ def launcher(
         command = run_command(
             identity.engine,
             identity.image,
-            spec.container,
+            container,
             [*(python or [interpreter.IN_IMAGE]), *FIRST_PROCESS],
             mounts=mounts | {f"{MOUNT}/start": str(folder)},
             options=[
@@ -92,10 +94,10 @@ def launcher(
 
     def launch(permits: int) -> ContainedExecutor:
         prepared = _prepared_container(identity.status)
-        container = prepared.take(kind) or start()
+        waiting = prepared.take(kind) or start()
         try:
             return ContainedExecutor(
-                container,
+                waiting,
                 env=env,
                 family=identity.token,
                 permits=permits,
@@ -103,10 +105,24 @@ def launcher(
                 on_start=partial(prepared.prepare, kind, start) if keeps_one else None,
             )
         except OSError:
-            container.close()
+            waiting.close()
             raise
 
     return launch
+
+
+def _container(spec: ProcessorSpec, identity: Identity) -> Container:
+    """Return the container as this host runs it; the recipe may have changed since the build.
+
+    Raises:
+        Denied: the app may not mount one of its folders.
+    """
+    if identity.sandbox is None:
+        return spec.container
+
+    if spec.source.path.startswith("/"):
+        identity.sandbox.check_reach(spec.source.path, is_mounted=True)
+    return identity.sandbox.container(spec.container)
 
 
 def _code_mounts(
@@ -127,7 +143,8 @@ def _lasting_mount(identity: Identity) -> list[str]:
         return []
     folder = Path(identity.files)
     folder.mkdir(parents=True, exist_ok=True)
-    folder.chmod(0o777)  # the container may have any user; on the host, the parent protects it
+    if identity.sandbox is None:  # the container may have any user; the parent protects it here
+        folder.chmod(0o777)
     return [mount_option(identity.files, FILES, is_writable=True)]
 
 
@@ -157,6 +174,7 @@ def _code(spec: ProcessorSpec, identity: Identity) -> set[str]:
         if path.is_relative_to(cache):
             # The whole checkout: the code may read files beside its folder.
             path = cache.joinpath(*path.relative_to(cache).parts[:2])
-            share_tree(path)
+            if identity.sandbox is None:
+                share_tree(path)
         folders.add(str(path))
     return folders

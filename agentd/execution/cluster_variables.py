@@ -1,7 +1,7 @@
 """Variables that let programs started by an application in place send to its agent's cluster.
 
-They contain no password. They are not stored, because a recovered network belongs to another
-cluster.
+Only code without a sandbox gets them. They contain no password. They are not stored, because a
+recovered network belongs to another cluster.
 
 "In place" means that a Celery or Django application runs in the user's folder instead of an
 uploaded copy.
@@ -58,8 +58,7 @@ def for_processor(
     spec: ProcessorSpec, offered: Mapping[str, str], declared: Collection[str]
 ) -> dict[str, str]:
     """Return the variables that a processor gets; none if its `declared` ones select a cluster."""
-    is_isolated = spec.container.image or spec.run_as
-    return dict(offered) if not is_isolated and _SELECTING.isdisjoint(declared) else {}
+    return dict(offered) if not spec.container.image and _SELECTING.isdisjoint(declared) else {}
 
 
 def of_environment(network: str, environment: str) -> dict[str, str]:

@@ -6,6 +6,7 @@ deployment, so that an idle deployment starts quickly.
 
 import msgspec
 
+from agentd.execution.sandbox import Sandbox
 from flowctl.model.networks.flow import ProcessorSpec
 
 MAX_REQUEST = 65536
@@ -16,14 +17,21 @@ PADDING = 4096
 """Bytes of the argument that makes room for the arguments of workers."""
 
 
+class SpareKind(msgspec.Struct, frozen=True):
+    """What a spare executor is started with."""
+
+    python: str = ""
+    """Empty for no executor."""
+    sandbox: Sandbox | None = None
+
+
 class ForkRequest(msgspec.Struct, frozen=True, tag=True):
     """Fork a worker; the answer is its process ID."""
 
     agent: str
     token: str
     """Identifies the worker and all processes that its executors start."""
-    python: str
-    """The interpreter of its spare executor; empty for none."""
+    executor: SpareKind
     log: str = ""
     """The log of the deployment that it gets at once; empty for a spare worker.
 
@@ -46,6 +54,4 @@ class BeginRequest(msgspec.Struct, frozen=True):
 
 def allows_spare(spec: ProcessorSpec) -> bool:
     """Return whether to start a spare executor for a processor; its worker checks that it suits."""
-    return not (
-        spec.env or spec.run_as or spec.memory or spec.container.image or spec.resources.gpu
-    )
+    return not (spec.env or spec.memory or spec.container.image or spec.resources.gpu)

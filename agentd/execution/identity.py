@@ -8,9 +8,9 @@ from pathlib import Path
 
 import msgspec
 
+from agentd.execution.sandbox import Sandbox
 from flowctl.base import decoding
 from flowctl.errors import Misconfigured
-from flowctl.model.cluster.task_users import TaskUsers
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,9 +54,11 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     secret_keys: str = ""
     """Path of the file with the keys that decrypt secrets."""
     allowed_sources: tuple[str, ...] = ()
-    """With the next two fields, the agent's settings of these names."""
-    allowed_users: tuple[str, ...] = ()
-    require_run_as: bool = False
+    """The agent's setting of this name."""
+    sandbox: Sandbox | None = None
+    """None if the code runs with all rights of the agent's user."""
+    predecessors: tuple[int, ...] = ()
+    """The workers of the app with its former user; its files change hands after their end."""
     cache: str = ""
     """Folder of the environments and checkouts."""
     cluster_variables: dict[str, str] = {}
@@ -65,11 +67,6 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     """Whether executors only show that the code loads: no hook or signal of a worker runs."""
     wakeup_pipe: str = msgspec.field(default="", name="bell")
     """Pipe that the agent writes to when an assignment may have changed; empty if there is none."""
-
-    @property
-    def users(self) -> TaskUsers:
-        """The users as which executors may run."""
-        return TaskUsers(allowed=self.allowed_users, is_required=self.require_run_as)
 
     def has_project(self, generation: int) -> bool:
         """Return whether `paths` has the project of a generation; true for other sources."""

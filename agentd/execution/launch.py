@@ -11,11 +11,11 @@ import socket
 import subprocess
 import tempfile
 from collections.abc import Container, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from agentd.execution.os_user import OsUser
+from agentd.execution.sandbox import Sandbox
 from agentd.runtime.process import TOKEN_VARIABLE
 from agentd.runtime.wire import FORK_REQUEST_BYTES
 from flowctl.base.system import procfs
@@ -100,65 +100,67 @@ def spawn(
     family: str = "",
     permits: int = -1,
     program: Path = PROGRAM,
-    user: OsUser | None = None,
+    sandbox: Sandbox | None = None,
 ) -> Launched:
     """Start an executor on the interpreter `python`, with the processor's variables `env`.
 
     Its token begins with `family`, so that the agent can kill what a killed worker leaves. If
     `permits` is a descriptor, it reads a byte from it before each call: see `Permits` in
-    `worker/executors/process.py`. `user` is another user to run as.
+    `worker/executors/process.py`. A `sandbox` must have the folders of the `family`.
     The kernel ends it together with the calling thread, which must live as long as the worker.
 
     Raises:
         OSError: the interpreter cannot be started.
     """
     token = family + secrets.token_hex(16)
-    variables = clean_environment(os.environ) | (user.environment() if user else {}) | dict(env)
+    variables = clean_environment(os.environ) | (sandbox.variables() if sandbox else {}) | dict(env)
+    variables[TOKEN_VARIABLE] = token
 
-    with _connections(user) as ((link, theirs), (out_read, out_write), (err_read, err_write)):
+    with _connections() as ((link, theirs), (out_read, out_write), (err_read, err_write)):
         passed = [theirs.fileno()]
         if permits >= 0:
             passed.append(permits)
         numbers = map(str, [passed[0], os.getpid(), *passed[1:]])
 
-        process = subprocess.Popen(
-            [python, "-s", "-c", START, str(program), *numbers],
-            stdin=subprocess.DEVNULL,
-            stdout=out_write,
-            stderr=err_write,
-            pass_fds=passed,
-            start_new_session=True,
-            cwd=cwd or tempfile.gettempdir(),
-            env=variables | {TOKEN_VARIABLE: token},
-            user=user.uid if user else None,
-            group=user.gid if user else None,
-            extra_groups=user.groups if user else None,
-        )
+        command = [python, "-s", "-c", START, str(program), *numbers]
+        plain = nullcontext({"args": command, "env": variables})
+        with (
+            sandbox.starting(command, variables, sandbox.of_worker(family))
+            if sandbox
+            else plain as how
+        ):
+            process = subprocess.Popen(
+                **how | {"pass_fds": [*passed, *how.get("pass_fds", ())]},
+                stdin=subprocess.DEVNULL,
+                stdout=out_write,
+                stderr=err_write,
+                start_new_session=True,
+                cwd=cwd or tempfile.gettempdir(),
+            )
 
     return Launched(process, link, out_read, err_read, token)
 
 
-def request_fork(server: socket.socket, family: str, user: OsUser | None, permits: int) -> Launched:
+def request_fork(server: socket.socket, family: str, permits: int) -> Launched:
     """Send a fork server the connections of a new executor; the arguments are those of `spawn`.
 
     Raises:
         OSError: the server has ended.
     """
     token = family + secrets.token_hex(16)
-    with _connections(user) as ((link, theirs), (out_read, out_write), (err_read, err_write)):
+    with _connections() as ((link, theirs), (out_read, out_write), (err_read, err_write)):
         descriptors = [theirs.fileno(), permits, out_write, err_write]
         socket.send_fds(server, [token.encode().ljust(FORK_REQUEST_BYTES)], descriptors)
     return Launched(AdoptedProcess(), link, out_read, err_read, token)
 
 
 @contextmanager
-def _connections(user: OsUser | None) -> Iterator[_Connections]:
+def _connections() -> Iterator[_Connections]:
     """Open connections; afterwards close the executor's ends, and on error also the worker's."""
     (link, theirs), (out_read, out_write), (err_read, err_write) = opened = open_connections()
     try:
-        if user:
-            for number in (out_write, err_write):
-                os.fchmod(number, 0o622)  # else its programs could not open /dev/stdout
+        for number in (out_write, err_write):
+            os.fchmod(number, 0o622)  # else programs of another user could not open /dev/stdout
         yield opened
     except BaseException:
         link.close()

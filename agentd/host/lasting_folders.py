@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from flowctl.base.system.files import link_if_allowed
-from flowctl.base.system.users import find_account
+from flowctl.base.system.users import find_user
 from flowctl.errors import NotFound, SchemaMismatch, StateUnavailable
 from flowctl.portable.tasks.lasting_folder import IN_DATA, IN_HOME
 from flowctl.services.control import Control
@@ -22,7 +22,8 @@ _NAMES = "by-name"
 def prepare(control: Control, network: str, agent: str = "", user: str = "") -> str:
     """Return the folder of a network, and create it if needed; empty if there is no such network.
 
-    For an `agent`, lost files are restored from the last backup, also those of `user`.
+    For an `agent`, lost files are restored from the last backup, also those that `user`
+    has in its home.
 
     Raises:
         OSError: it cannot be created.
@@ -47,7 +48,7 @@ def prepare(control: Control, network: str, agent: str = "", user: str = "") -> 
         saved_folders.note_agent(control.settings.paths.data, agent)
         with suppress(SchemaMismatch):  # the check of an upgrade runs before the migration
             saved_folders.restore_missing(control, network, agent)
-            if user in control.settings.allowed_users:
+            if user:
                 saved_folders.restore_missing(control, network, agent, user)
 
     if not folder.exists():
@@ -60,7 +61,7 @@ def prepare(control: Control, network: str, agent: str = "", user: str = "") -> 
 def networks_with_files(data: Path, users: Sequence[str]) -> tuple[str, ...]:
     """Return the networks with files in their folder, here or in the home of one of `users`."""
     tops = [data / IN_DATA]
-    tops += [Path(account.home, IN_HOME) for account in map(find_account, users) if account]
+    tops += [Path(account.home, IN_HOME) for account in map(find_user, users) if account]
     links = sorted((data / IN_DATA / _NAMES).glob("*"))
     folders = {link.name: link.resolve().name for link in links}
     return tuple(
@@ -68,6 +69,12 @@ def networks_with_files(data: Path, users: Sequence[str]) -> tuple[str, ...]:
         for network, folder in folders.items()
         if any(_has_entries(top / folder) for top in tops)
     )
+
+
+def names_in_use(control: Control) -> set[str]:
+    """Return the names of the folders of the networks that exist."""
+    top = control.settings.paths.data / IN_DATA
+    return {(top / network.id).resolve().name for network in control.store.flows.networks()}
 
 
 def _has_entries(folder: Path) -> bool:
@@ -91,7 +98,7 @@ def _create(control: Control, folder: Path, link: Path) -> None:
         if is_left and not _may_be_another_network(control, link.name):
             folder.symlink_to(link.resolve().name)
         else:
-            folder.mkdir()
+            folder.mkdir(mode=0o700)
 
 
 def _may_be_another_network(control: Control, name: str) -> bool:
@@ -103,7 +110,7 @@ def _may_be_another_network(control: Control, name: str) -> bool:
 
 def _link(link: Path, folder: Path) -> None:
     """Let only this name lead to a folder."""
-    link.parent.mkdir(exist_ok=True)
+    link.parent.mkdir(mode=0o700, exist_ok=True)
     for other in link.parent.iterdir():
         with suppress(OSError):
             if (other.readlink().name == folder.name) != (other == link):

@@ -37,7 +37,7 @@ def measure_host(
 ) -> Resources:
     """Return the resource usage of this host since the last call.
 
-    `folder` is the data folder of the agent, and `users` are those that `run_as` may name.
+    `folder` is the data folder of the agent, and `users` are those that `app_users` names.
     `copies` names the checkouts into which tasks have written. The memory is that of the whole
     host, also in a container. `runs_projects` and `level` are constant keys of the JSON output.
     """

@@ -134,6 +134,18 @@ def forget_removed(cache: Path) -> None:
                 file.unlink(missing_ok=True)
 
 
+def used_since(cache: Path, network: str, since: float) -> tuple[str, ...]:
+    """Return the checkouts that tasks wrote into, if a network has begun to use them since then."""
+    return tuple(
+        str(cache / "checkouts" / name)
+        for name in sorted(checkout_names(cache))
+        if (manifest := _read(cache, name))
+        and manifest.network == network
+        and _file(cache, name).stat().st_mtime >= since
+        and may_hold_data(cache, name)
+    )
+
+
 def find(cache: Path, network: str = "") -> tuple[WrittenCopy, ...]:
     """Return the checkouts of a network, or of all, that tasks wrote into; the latest first."""
     return search(cache, network).written

@@ -61,7 +61,7 @@ from flowctl.model.networks.flow import Processor, SourceKind, Task
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
-from flowctl.services.control import Control, current_user
+from flowctl.services.control import Control
 from flowctl.services.local.imported_code import is_imported
 
 NAME = "local"
@@ -391,17 +391,12 @@ def _runner(
         context=context,
         source=source,
         control=control,
-        values=value_folder(control, _as_own_user(assignment), identity),
+        values=value_folder(control, assignment, identity),
         tasks=tasks,
         ignored=ignored,
         post_mortem=run_request.post_mortem,
         screen=RecordingConsole() if run_request.capture else PassthroughConsole(),
     )
-
-
-def _as_own_user(assignment: Assignment) -> Assignment:
-    spec = structs.replace(assignment.processor.spec, run_as="")
-    return structs.replace(assignment, processor=structs.replace(assignment.processor, spec=spec))
 
 
 def _installed(
@@ -524,8 +519,6 @@ def _ignored_settings(assignment: Assignment, *, has_executor: bool) -> list[str
     """
     spec = assignment.processor.spec
     sentences = []
-    if spec.run_as and spec.run_as != current_user().partition("@")[0]:
-        sentences.append(f"processor {spec.name} runs as you in local runs, not as {spec.run_as}")
     if spec.memory and not has_executor:
         sentences.append(f"the `memory` of processor {spec.name} is not enforced in local runs")
     return sentences

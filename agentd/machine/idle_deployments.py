@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from agentd.execution.fork_requests import allows_spare
+from agentd.execution.fork_requests import SpareKind, allows_spare
 from agentd.machine.daemon_actions import Command, RecordIdle, WatchQueues
 from agentd.machine.deployment_state import DeploymentState, reset_failures
 from agentd.machine.deployment_status import IDLE
@@ -88,19 +88,23 @@ def is_waking(state: DeploymentState, now: float) -> bool:
     return state.worker.report is None or state.worker.report.status is WorkerStatus.STARTING
 
 
-def spare_interpreter(states: Iterable[DeploymentState]) -> str | None:
-    """Return the interpreter for the executor of the spare worker: that of most idle deployments.
+def spare_kind(states: Iterable[DeploymentState]) -> SpareKind | None:
+    """Return the executor for the spare worker: that of most idle deployments.
 
-    None means that no spare worker is needed, because no queue is watched. An empty text means a
-    spare worker without an executor, because no idle deployment could use one.
+    None means that no spare worker is needed, because no queue is watched. Without an interpreter,
+    the spare worker has no executor, because no idle deployment could use one.
     """
     watched = [state for state in states if state.watched]
-    usable = Counter(
-        state.environment.python
+    usable = [
+        SpareKind(state.environment.python, state.environment.sandbox)
         for state in watched
         if state.environment and state.assignment and allows_spare(state.assignment.processor.spec)
-    )
-    return max(usable, key=usable.__getitem__, default="") if watched else None
+    ]
+
+    # One executor on the agent's interpreter serves all sandboxes.
+    uses = Counter(kind.python for kind in usable)
+    most_used = max(usable, key=lambda kind: uses[kind.python], default=SpareKind())
+    return most_used if watched else None
 
 
 def _may_be_idle(state: DeploymentState) -> bool:

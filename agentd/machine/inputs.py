@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from agentd.execution.sandbox import Sandbox
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.fleet import CallReport
 from flowctl.model.cluster.placement import Assignment
@@ -57,12 +58,14 @@ class BuiltEnvironment(Struct, frozen=True, kw_only=True):
     """The variable LD_PRELOAD of the image."""
     files: str = ""
     """The lasting folder of the network."""
+    sandbox: Sandbox | None = None
+    """None if the code runs with all rights of the agent's user."""
     note: str = ""
     """A note for users, such as that the remote could not be reached."""
 
     def is_same_for_worker(self, other: BuiltEnvironment) -> bool:
         """Return whether a worker would run with the same interpreter and files."""
-        names = ("python", "paths", "commit", "engine", "image", "packages")
+        names = ("python", "paths", "commit", "engine", "image", "packages", "sandbox")
         return all(getattr(self, name) == getattr(other, name) for name in names)
 
 

@@ -10,10 +10,10 @@ import re
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
 from threading import Event, Timer
-from typing import NamedTuple
+from typing import Any
 
 from agentd.provisioning.build_errors import reason_in
 from agentd.system.limits import limit_file_size
@@ -59,12 +59,8 @@ PROXIES = frozenset({"http_proxy", "https_proxy", "all_proxy", "no_proxy"})
 _URL_PASSWORD = re.compile(r"(://[^\s/:@]*:)[^\s/]+@")
 
 
-class UserIds(NamedTuple):
-    """Another user as which a program runs."""
-
-    uid: int
-    gid: int
-    groups: Sequence[int]
+Starting = Callable[[Sequence[str], Mapping[str, str]], AbstractContextManager[dict[str, Any]]]
+"""Yields the arguments of `Popen` that start a command with its variables."""
 
 
 class BuildLog:
@@ -125,35 +121,36 @@ def run(  # noqa: PLR0913
     shown: Sequence[str] = (),
     is_logged: bool = True,
     max_file_size: int = MAX_FILE_SIZE,
-    user: UserIds | None = None,
+    starting: Starting | None = None,
 ) -> str:
     """Run a program to its end and return its output; with `is_logged` also log the output.
+
+    With `starting`, it runs in a sandbox, and must limit the size of its files itself.
 
     Raises:
         BuildFailed: it cannot be started, fails, or takes longer than `timeout` seconds.
     """
     log.write("$ " + " ".join(shown or command))
+    variables = tool_environment() | dict(env or {})
+    plain = nullcontext({"args": command, "env": variables})
     try:
-        process = subprocess.Popen(
-            command,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            cwd=cwd,
-            env=tool_environment() | dict(env or {}),
-            encoding="utf-8",
-            errors="backslashreplace",
-            user=user.uid if user else None,
-            group=user.gid if user else None,
-            extra_groups=user.groups if user else None,
-            **process_groups.SEPARATE,
-        )
+        with starting(command, variables) if starting else plain as arguments:
+            process = subprocess.Popen(
+                **arguments,
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                cwd=cwd,
+                encoding="utf-8",
+                errors="backslashreplace",
+                **process_groups.SEPARATE,
+            )
     except OSError as error:
         absent = isinstance(error, FileNotFoundError)
         why = "it is not installed on this host" if absent else error.strerror
         raise log.fail(f"{what}: {command[0]} cannot be run: {why}") from error
 
-    if user is None:  # only that user may limit its processes
+    if starting is None:
         limit_file_size(process.pid, max_file_size)
     return _follow(process, what, log, timeout, is_logged=is_logged)
 

@@ -212,6 +212,14 @@ def _home(variables: Mapping[str, str]) -> Path:
     return Path(variables.get("HOME") or os.path.expanduser("~"))  # noqa: PTH111
 
 
+def files_of_user(variables: Mapping[str, str]) -> dict[str, Path]:
+    """Return a user's settings of pip, uv and Poetry, by their usual place in a home."""
+    _, user = _config_folders(variables)
+    names = ("pip/pip.conf", "uv/uv.toml", "pypoetry/config.toml")
+    files = {f".config/{name}": user / name for name in names}
+    return files | {".pip/pip.conf": _home(variables) / ".pip/pip.conf"}
+
+
 def _pip_files(variables: Mapping[str, str]) -> Iterator[Path]:
     """Yield the files that pip reads; later ones override earlier ones."""
     system, user = _config_folders(variables)

@@ -71,7 +71,8 @@ def _missing(python: str, requires_python: str, known: Sequence[Interpreter]) ->
         f"this host has no Python {' and '.join(filter(None, named))}; "
         f"it has {', '.join(versions)}",
         remedy=(
-            f"install one in the PATH of the agent, or as its user: uv python install {example[0]}"
+            "install one in the PATH of the agent, where all users can read it: "
+            f"UV_PYTHON_BIN_DIR=/usr/local/bin uv python install -i /opt/python {example[0]}"
         ),
     )
 

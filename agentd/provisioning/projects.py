@@ -73,10 +73,10 @@ def _check_links(entries: Mapping[str, StoredFile], top: Path) -> None:
 
 
 def _reuse(old: Path, new: Path, entry: StoredFile) -> bool:
-    """Link a module of the previous checkout if it is the same; code may write to other files."""
+    """Copy a module of the previous checkout if it is the same; that may be another app's."""
     with suppress(OSError):
-        is_plain = entry.kind == "file" and old.suffix == ".py" and not old.lstat().st_mode & 0o100
-        if is_plain and snapshots.digest_of(old.read_bytes()) == entry.digest:
-            new.hardlink_to(old)
+        is_plain = entry.kind == "file" and old.suffix == ".py" and old.is_file()
+        if is_plain and snapshots.digest_of(content := old.read_bytes()) == entry.digest:
+            write_project_file(new, entry.kind, content)
             return True
     return False

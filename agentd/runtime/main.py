@@ -52,7 +52,7 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
     activate_environment()
     _set_variables(setup)
     if setup.get("works_in_files") and setup.get("files"):
-        with suppress(OSError):  # the user of `run_as` may have no home
+        with suppress(OSError):  # a task that writes there gets the error
             os.chdir(os.environ["FLOWCTL_FILES"])  # the folder of the worker is deleted with it
     provide_flowctl()
     follow_settings()
@@ -141,6 +141,8 @@ def serve(wire: Wire) -> int:
     frame = wire.receive()
     if frame is None or frame[0] != SETUP:
         return 0
+    if sandbox := frame[1].pop("sandbox", None):
+        _enter_sandbox(**sandbox)
     if run_beat_in_fork(frame[1], wire):
         return 1  # its status is unknown, and matters only after a crash
     console = _prepare_process(frame[1], wire)
@@ -169,6 +171,16 @@ def serve(wire: Wire) -> int:
             _run_calls(wire, console, source)
     _prepare_exit(wire, source)
     return 0
+
+
+def _enter_sandbox(ids: list[int], rules: list[tuple[str, int]], variables: dict[str, str]) -> None:
+    """In a spare executor: give up the rights of the agent, before any code of an app is loaded."""
+    from .confinement import confine
+
+    parent = os.getppid()
+    confine(ids, rules)
+    os.environ.update(variables)
+    die_with(parent)  # a change of the user cancels it
 
 
 def _prepare_exit(wire: Wire, source: Python | Command) -> None:

@@ -154,8 +154,13 @@ def run_beat_in_fork(setup: dict[str, Any], wire: Wire) -> bool:
             os.write(1, b"beat cannot share that import, and imports the application again\n")
             return False
 
+        def relay(number: int, _frame: object) -> None:
+            # Landlock forbids it. The worker then kills the relay, which ends the fork.
+            with suppress(PermissionError):
+                os.kill(pid, number)
+
         for relayed in (TIMEOUT, CANCEL, DUMP_STACK):
-            signal.signal(relayed, lambda number, _frame: os.kill(pid, number))
+            signal.signal(relayed, relay)
         with suppress(OSError):
             connection.recv(1)
     return True

@@ -1,7 +1,7 @@
-"""Deletes the temporary files of a killed call: `python temporary_cleanup.py PARENT NAME`.
+"""Deletes the temporary files of a killed call.
 
-`temporary_files.py` writes what this reads. Tasks can write there too, so this must run as the
-user of the executor. It imports nothing from its folder.
+`temporary_files.py` writes what this reads. Tasks can write there too, so this must run with
+the rights of the executor.
 
 The folder of an executor has these files; entries end with a zero byte:
 
@@ -81,12 +81,22 @@ def _folders(parent: str, prefix: str) -> list[str]:
     ]
 
 
+def _own_user() -> int:
+    """Return the user as which this thread uses files; the kernel gives it each new pipe."""
+    reading, writing = os.pipe()
+    try:
+        return os.fstat(reading).st_uid
+    finally:
+        os.close(reading)
+        os.close(writing)
+
+
 def _is_own_folder(path: str) -> bool:
     try:
         status = os.lstat(path)
     except OSError:
         return False
-    return stat.S_ISDIR(status.st_mode) and status.st_uid == os.geteuid()
+    return stat.S_ISDIR(status.st_mode) and status.st_uid == _own_user()
 
 
 def _clean(folder: str) -> None:
@@ -114,7 +124,7 @@ def _changed_since(parent: str, began: float) -> list[str]:
     for entry in os.scandir(parent):
         with suppress(OSError):
             status = entry.stat(follow_symlinks=False)
-            if status.st_uid == os.geteuid() and status.st_ctime >= began - _CLOCK_STEP:
+            if status.st_uid == _own_user() and status.st_ctime >= began - _CLOCK_STEP:
                 changed.append(entry.path)
     return sorted(set(changed) - set(_folders(parent, _PREFIX)))
 
@@ -221,7 +231,3 @@ def _make_writable(top: str) -> None:
         if _is_own_folder(folder):
             os.chmod(folder, 0o700)
             folders += [os.path.join(folder, name) for name in os.listdir(folder)]
-
-
-if __name__ == "__main__":
-    clean_up(*sys.argv[1:])

@@ -16,6 +16,7 @@ from agentd import environments
 from agentd.execution import temporary_folders
 from agentd.host import cache_use, written_copies
 from agentd.host.cache_cleaning import Cleaning, least_free
+from agentd.host.isolation import Isolation
 from agentd.machine.inputs import BuiltEnvironment, EnvironmentDeleted
 from agentd.machine.machine import Machine
 from agentd.supervisor.environment_claims import EnvironmentClaims
@@ -55,8 +56,10 @@ class CacheKeeper:
         machine: Machine,
         report: Callable[[EnvironmentDeleted], None],
         clock: Clock,
+        isolation: Isolation | None = None,
     ) -> None:
         self._settings = settings
+        self._isolation = isolation
         self._cache = settings.paths.cache
         self._machine = machine
         self._report = report
@@ -120,6 +123,8 @@ class CacheKeeper:
         if self._clock.monotonic() >= self._next_prune:
             self._next_prune = self._clock.monotonic() + PRUNE_INTERVAL
             self._try(self._prune)
+            if self._isolation:
+                self._try(self._isolation.records.delete_old_temporary_files)
             temporary_folders.delete_expired(
                 agent_folder(self._settings.paths, self._machine.agent)
             )
@@ -141,7 +146,9 @@ class CacheKeeper:
                 self._claims.add(assignment, environment, states, self._clock.monotonic())
                 self._publish()
 
-        return environments.build(assignment, settings=self._settings, claim=claim)
+        return environments.build(
+            assignment, settings=self._settings, claim=claim, isolation=self._isolation
+        )
 
     def _check_space(self) -> None:
         try:

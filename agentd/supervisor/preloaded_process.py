@@ -19,6 +19,7 @@ from agentd.execution.fork_requests import (
     BeginRequest,
     ExitRequest,
     ForkRequest,
+    SpareKind,
     allows_spare,
 )
 from agentd.host.processes import prefer_for_killing
@@ -41,7 +42,7 @@ class SpareWorker(NamedTuple):
 
     pid: int
     token: str
-    python: str
+    executor: SpareKind
     line: socket.socket
 
     def has_ended(self) -> bool:
@@ -123,11 +124,11 @@ class PreloadedProcess:
             self._give_up("the preloaded process has not loaded their modules")
         return False
 
-    def fork(self, agent: str, python: str, log: str = "") -> SpareWorker | None:
+    def fork(self, agent: str, executor: SpareKind, log: str = "") -> SpareWorker | None:
         """Start a worker, as `ForkRequest` describes; None if this is not possible now."""
         if self.is_loading() or self._connection is None:
             return None
-        request = ForkRequest(agent, secrets.token_hex(16), python, log)
+        request = ForkRequest(agent, secrets.token_hex(16), executor, log)
         with ExitStack() as opened:
             try:
                 ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -139,7 +140,7 @@ class PreloadedProcess:
                 self._give_up(error)
                 return None
             opened.pop_all()
-        return SpareWorker(pid, request.token, python, ours)
+        return SpareWorker(pid, request.token, executor, ours)
 
     def _request_fork(
         self, connection: socket.socket, request: ForkRequest, line: socket.socket
@@ -207,21 +208,18 @@ class ForkedWorkers:
         self._keys.add(key)
         self.preloaded.prepare()
 
-    def keep(self, python: str | None) -> None:
-        """Have a spare worker, whose executor runs on `python` if that is not empty.
-
-        With None, have none.
-        """
-        if self._spare and (self._spare.python != python or self._spare.has_ended()):
+    def keep(self, executor: SpareKind | None) -> None:
+        """Have a spare worker with such an executor; with None, have none."""
+        if self._spare and (self._spare.executor != executor or self._spare.has_ended()):
             self._spare.dismiss()
             self._spare = None
-        if self._spare is None and python is not None:
+        if self._spare is None and executor is not None:
             self.preloaded.prepare()
-            self._spare = self.preloaded.fork(self._agent, python)
+            self._spare = self.preloaded.fork(self._agent, executor)
 
     def take(self, command: StartWorker, log: Path) -> SpareWorker | None:
         """Return a worker for a deployment; None if it must be started as a program."""
-        python = ""
+        executor = SpareKind()
         if command.key in self._keys:
             self._keys.remove(command.key)
             spare = self._spare
@@ -231,5 +229,5 @@ class ForkedWorkers:
             if spare:
                 spare.dismiss()
             if allows_spare(command.assignment.processor.spec):
-                python = command.environment.python
-        return self.preloaded.fork(self._agent, python, str(log))
+                executor = SpareKind(command.environment.python, command.environment.sandbox)
+        return self.preloaded.fork(self._agent, executor, str(log))

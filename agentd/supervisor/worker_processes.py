@@ -14,7 +14,7 @@ import os
 import secrets
 import shutil
 import signal
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,11 +25,13 @@ import msgspec
 from agentd.containers import engine
 from agentd.containers.leftovers import remove_in_background
 from agentd.execution import cluster_variables, worker_timeouts
+from agentd.execution.fork_requests import SpareKind
 from agentd.execution.identity import Identity as WorkerIdentity
 from agentd.execution.identity import read_identity
-from agentd.execution.os_user import remove_scratch, task_users
+from agentd.execution.sandbox import Sandbox
 from agentd.execution.temporary_folders import clean_up_after_worker
 from agentd.host import gpu_assignments, processes
+from agentd.host.app_records import FOLDER as APPS
 from agentd.host.processes import Identity
 from agentd.machine.daemon_actions import RecordIdle, StartWorker, UpdateProject
 from agentd.machine.exit_reasons import truncate
@@ -37,6 +39,7 @@ from agentd.machine.inputs import (
     UNKNOWN_VERSION,
     Adopted,
     AssignmentsRead,
+    BuiltEnvironment,
     CanaryBuild,
     Exited,
     IdleRecovered,
@@ -91,6 +94,8 @@ class Process:
     pid: int
     pidfd: int
     token: str
+    uid: int | None = None
+    """The user of its executors; None for that of the agent."""
 
 
 class WorkerProcesses:
@@ -104,8 +109,12 @@ class WorkerProcesses:
         program: Sequence[str],
         environ: Mapping[str, str],
         preloaded: Sequence[str] = (),
+        is_current: Callable[[str, Sandbox | None], bool] = lambda _network, _sandbox: True,
     ) -> None:
-        """Take the program of a worker, and that of a process that forks workers, if any."""
+        """Take the program of a worker, and that of a process that forks workers, if any.
+
+        `is_current` tells whether a network may still get the sandbox that an earlier agent made.
+        """
         self.folder = agent_folder(settings.paths, agent)
         self.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
 
@@ -113,7 +122,7 @@ class WorkerProcesses:
         self._program = tuple(program)
         self._environment = _inherited_environment(environ) | settings.environment()
         self._settings = settings
-        self._users = task_users(settings)
+        self._is_current = is_current
         self._heartbeat = agent_heartbeat(self.folder)
         self.wakeup_pipe = self.folder.with_name(f"{self.folder.name}.bell")
         """Pipe that workers write to after updating their status file."""
@@ -150,8 +159,13 @@ class WorkerProcesses:
         if entry.identity is None:
             self._registry.write(msgspec.structs.replace(entry, identity=identity))
         self._processes[entry.key] = Process(
-            entry.name, entry.key, identity.pid, pidfd, entry.token
+            entry.name, entry.key, identity.pid, pidfd, entry.token, _uid_of(entry.environment)
         )
+
+        # Without an environment, the next worker gets a new build, and so the present sandbox.
+        environment = entry.environment
+        if environment and not self._is_current(entry.key.network, environment.sandbox):
+            environment = None
 
         version = entry.version
         if processes.has_lost_tmp(entry.token):
@@ -163,7 +177,7 @@ class WorkerProcesses:
             name=entry.name,
             pid=identity.pid,
             version=version,
-            environment=entry.environment,
+            environment=environment,
             restarts=entry.restarts,
         )
 
@@ -221,7 +235,9 @@ class WorkerProcesses:
                 return StartFailed(command.key, truncate("the worker ended while it started", tail))
             return StartFailed(command.key, f"the worker cannot be started: {error}")
 
-        self._processes[command.key] = Process(command.name, command.key, pid, pidfd, entry.token)
+        self._processes[command.key] = Process(
+            command.name, command.key, pid, pidfd, entry.token, _uid_of(command.environment)
+        )
         if spare is None:
             self._register_pid(entry, pid)
         return Started(command.key, pid)
@@ -243,10 +259,10 @@ class WorkerProcesses:
         if self._forks:
             self._forks.expect(key)
 
-    def keep_spare(self, python: str | None) -> None:
+    def keep_spare(self, executor: SpareKind | None) -> None:
         """Keep a worker ready for the next message: see `ForkedWorkers.keep`."""
         if self._forks:
-            self._forks.keep(python)
+            self._forks.keep(executor)
 
     def _register_pid(self, entry: RegistryEntry, pid: int) -> None:
         try:
@@ -261,6 +277,7 @@ class WorkerProcesses:
         status.unlink(missing_ok=True)
 
         spec = command.assignment.processor.spec
+        sandbox = command.environment.sandbox
         is_project = bool(spec.source.snapshot)
         assignment = WorkerIdentity(
             worker=command.name,
@@ -282,15 +299,29 @@ class WorkerProcesses:
             follows_crash=command.follows_crash,
             secret_keys=str(self._settings.secret_keys),
             allowed_sources=self._settings.allowed_sources,
-            allowed_users=self._users.allowed,
-            require_run_as=self._users.is_required,
+            sandbox=sandbox,
+            predecessors=self._end_predecessors(command),
             cache=str(self._settings.paths.cache),
-            cluster_variables=cluster_variables.offered_to(spec, self._settings),
+            cluster_variables={} if sandbox else cluster_variables.offered_to(spec, self._settings),
             wakeup_pipe=str(self._path(command.name, "bell")),
         )
 
         write_atomically(path, msgspec.json.encode(assignment), is_durable=False)
         return path
+
+    def _end_predecessors(self, command: StartWorker) -> tuple[int, ...]:
+        """Drain the workers of an app that have its former user, and return their pids."""
+        uid = _uid_of(command.environment)
+        former = [
+            process
+            for process in self._processes.values()
+            if process.key.network == command.key.network and process.uid != uid
+        ]
+
+        for process in former:
+            _log.info("worker %s is replaced: its app gets another user", process.name)
+            self.drain(process.key)
+        return tuple(process.pid for process in former)
 
     def update_project(self, command: UpdateProject) -> None:
         """Write another environment into a worker's assignment file; on failure, end the worker."""
@@ -313,6 +344,7 @@ class WorkerProcesses:
                 image=built.image,
                 packages=built.packages,
                 preload=built.preload,
+                sandbox=built.sandbox,
                 generation=generation if present.generation >= 0 else -1,
                 built_generation=generation,
             )
@@ -379,15 +411,18 @@ class WorkerProcesses:
 
         scratch = self._path(name, "scratch")
         clean_up_after_worker(scratch, token)
-        if written := [printable(file.name) for file in sorted(scratch.glob("[!.]*"))]:
+        of_apps = list((self._settings.paths.data / APPS).glob(f"*/{token}")) if token else []
+        places = [scratch, *(folder / "scratch" for folder in of_apps)]
+        files = sorted(file for place in places for file in place.glob("[!.]*"))
+        if written := [printable(file.name) for file in files]:
             _log.warning(
                 "deleting %s from the temporary folder of worker %s; tasks can keep files in $%s",
                 first_of(written),
                 name,
                 FILES_VARIABLE,
             )
-        shutil.rmtree(scratch, ignore_errors=True)
-        remove_scratch(token)
+        for folder in (scratch, *of_apps):
+            shutil.rmtree(folder, ignore_errors=True)
 
         gpu_assignments.release_worker(self.folder, token)
         for ending in ("json", "status", "bell", "code", "canary"):
@@ -483,6 +518,11 @@ def _inherited_environment(environ: Mapping[str, str]) -> dict[str, str]:
     }
     places = [str(_ROOT), *filter(None, [picked.get("PYTHONPATH")])]
     return picked | {"PYTHONPATH": os.pathsep.join(places)}
+
+
+def _uid_of(environment: BuiltEnvironment | None) -> int | None:
+    user = environment and environment.sandbox and environment.sandbox.user
+    return user.uid if user else None
 
 
 def _identify(pid: int, token: str) -> Identity | None:

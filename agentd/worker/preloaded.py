@@ -163,10 +163,11 @@ def _begin(
     request: ForkRequest, line: int, settings: Settings, stack: ExitStack
 ) -> tuple[Identity, Control | None]:
     """Wait until the agent names the deployment; exit if it never does."""
-    if request.python:
-        spare_executor.start(request.python, request.token)
+    if request.executor.python:
+        spare_executor.start(request.executor, request.token)
     control = None if request.log else _connect(request, line, settings, stack)
     if not (body := os.read(line, MAX_REQUEST)):
+        spare_executor.dismiss()
         stack.close()
         _exit(0)
     os.close(line)

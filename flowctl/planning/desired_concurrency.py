@@ -36,11 +36,10 @@ def ready_concurrency(executors: int, spec: ProcessorSpec, deployed: int) -> int
 
 
 def is_eligible(agent: Agent, spec: ProcessorSpec) -> bool:
-    """Return whether the host, labels, container and user in `spec` allow this agent."""
+    """Return whether the host, labels and container in `spec` allow this agent."""
     if spec.container.image and not agent.resources.container_engine:
         return False
-    users = agent.resources.users
-    return is_selected(agent, spec) and (users is None or users.accepts(spec))
+    return is_selected(agent, spec)
 
 
 def is_selected(agent: Agent, spec: ProcessorSpec) -> bool:

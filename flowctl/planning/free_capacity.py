@@ -14,14 +14,13 @@ from typing import NamedTuple
 
 from flowctl.extensions.placement import Host, Rank, emptiest, fullest
 from flowctl.model.cluster.fleet import Agent, Deployment
-from flowctl.model.cluster.task_users import is_built_in
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.reservations import NOTHING, Reservation, executors_for
 from flowctl.model.states import GONE, HALTED, AgentStatus, Desired
 from flowctl.planning.amounts import Amounts
 from flowctl.planning.desired_concurrency import is_eligible
 
-Constraint = tuple[str, bool, tuple[tuple[str, str], ...], str, bool]
+Constraint = tuple[str, bool, tuple[tuple[str, str], ...]]
 """Requirements of a processor for its agent: host, whether it needs a container engine, labels,
 user, and whether it is built in.
 """
@@ -49,7 +48,7 @@ def takes_new(agent: Agent) -> bool:
 def constraint_of(spec: ProcessorSpec) -> Constraint:
     """Return what decides which agents are eligible for a processor."""
     labels = tuple(sorted(spec.labels.items()))
-    return spec.host, bool(spec.container.image), labels, spec.run_as, is_built_in(spec)
+    return spec.host, bool(spec.container.image), labels
 
 
 class Largest(NamedTuple):

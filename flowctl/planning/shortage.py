@@ -11,9 +11,8 @@ from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.states import AgentStatus
 from flowctl.planning.amounts import Amounts
-from flowctl.planning.desired_concurrency import is_eligible, is_selected
+from flowctl.planning.desired_concurrency import is_eligible
 from flowctl.planning.free_capacity import FreeCapacity, is_draining
-from flowctl.planning.refused_users import why_refused
 
 MAKING_ROOM = "the scheduler is making room"
 """Ends the reason for a shortage that needs no action of a user."""
@@ -66,8 +65,6 @@ def _constraint_text(spec: ProcessorSpec) -> str:
     required = [f"with label {_labels(spec)}"] if spec.labels else []
     if spec.container.image:
         required.append("with a container engine")
-    if spec.run_as:
-        required.append(f"that allow user {spec.run_as}")
 
     return " and ".join(required)
 
@@ -133,10 +130,6 @@ def why_forbidden(agents: Iterable[Agent]) -> tuple[str, str]:
 
 
 def _why_no_agent(capacity: FreeCapacity, spec: ProcessorSpec) -> str:
-    selected = (agent for agent in capacity.agents.values() if is_selected(agent, spec))
-    if reason := why_refused(selected, spec):
-        return reason
-
     if others := capacity.candidates(structs.replace(spec, container=Container())):
         reason, remedy = why_forbidden(others)
         if reason:

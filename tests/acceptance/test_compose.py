@@ -30,7 +30,7 @@ processors:
       code: |
         import os, time
         def total(count):
-            return [int(os.environ["RATE"]) * count // 1000, os.getuid()]
+            return [int(os.environ["RATE"]) * count // 1000, os.environ["USER"][:12]]
         def slow(seconds):
             while not os.path.exists("/tmp/go"):
                 time.sleep(0.1)
@@ -106,13 +106,13 @@ def test_a_cluster_in_containers(composition: Composition) -> None:
     composition.await_servers()
     composition("exec", "-T", "scheduler", "flowctl", "apply", "-", "-y", stdin=RECIPE)
     flowctl.ok("secret", "set", "shop/rate", stdin="4000")
-    assert json.loads(flowctl.ok("call", "price.total", "3").out) == [12, 1000]
+    assert json.loads(flowctl.ok("call", "price.total", "3").out) == [12, "flowctl-app-"]
     for service in ("scheduler", "agent1", "agent2"):
         engine.run("healthcheck", "run", f"flowctl_{service}_1")
     # The agent ends its workers, and the other one takes over.
     composition("stop", "agent1")
     assert engine.run("inspect", "--format", "{{.State.ExitCode}}", "flowctl_agent1_1") == "0"
-    assert json.loads(flowctl.ok("call", "price.total", "4").out) == [16, 1000]
+    assert json.loads(flowctl.ok("call", "price.total", "4").out) == [16, "flowctl-app-"]
     assert composition.agents() == {"agent1": ("stopped", 2), "agent2": ("running", 2)}
     check_restart(composition)
 
@@ -132,7 +132,7 @@ def check_restart(composition: Composition) -> None:
     composition("up", "--detach")
     composition.await_servers()
     assert json.loads(flowctl.ok("result", call).out) < stopped_at
-    assert json.loads(flowctl.ok("call", "price.total", "5").out) == [20, 1000]
+    assert json.loads(flowctl.ok("call", "price.total", "5").out) == [20, "flowctl-app-"]
 
 
 @pytest.mark.slow

@@ -133,7 +133,7 @@ def check_colleague(cluster: Cluster, server: SshServer, tmp_path: Path) -> None
 
 def check_developer(cluster: Cluster, name: str, tmp_path: Path) -> None:
     """Check that the host gives up the owner's URLs once somebody else can deploy code."""
-    exposed = f"tasks on host {name} can read the owner's passwords"
+    exposed = f"the agent of host {name} can read the owner's passwords"
     assert exposed not in cluster.invoke("status").stdout
     cluster.flowctl("user", "add", "dora", "--role", "developer")
     assert exposed in cluster.invoke("status").stdout
@@ -165,7 +165,6 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     assert PASSWORD not in done.stderr + done.stdout
     assert (place / "order.json").stat().st_mode & 0o777 == 0o600
     assert PASSWORD not in str(processes_of(place))
-    assert "warning: without services, tasks can read the owner's URLs" in done.stderr
     assert [user["role"] for user in cluster.json("user", "ls")["items"]] == ["agent", "scheduler"]  # type: ignore[index]
 
     (tmp_path / "far.yaml").write_text(RECIPE)

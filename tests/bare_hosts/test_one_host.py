@@ -70,7 +70,7 @@ def test_a_restarted_scheduler_reports_the_database(site: Site, admin: Administr
     admin.run("alerts", "set", "-", stdin='[database-down]\nabove = "10s"')
     chat.subscribe()
     admin.run("alerts", "test", "chat")
-    remembered = ("grep", "-q", "chat", "/var/lib/flowctl/data/alerts-h1.json")
+    remembered = ("grep", "-q", "chat", "/var/lib/flowctl-scheduler/data/alerts-h1.json")
     until(lambda: site.run("h1", *remembered).returncode == 0, "the channel is stored", pause=1)
     site.sh("h1", "systemctl stop postgresql; systemctl restart flowctl-schedulerd")
     chat.await_line("database-down began", timeout=LONG)

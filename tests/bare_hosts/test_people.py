@@ -8,7 +8,6 @@ import pytest
 from flowctl.base.config import passwords
 from tests.bare_hosts.administrator import Administrator
 from tests.bare_hosts.machines import ADMIN, Site
-from tests.support.cluster import until
 
 HOST = "h1"
 """It carries everything, and is also the machine of the colleagues."""
@@ -24,20 +23,6 @@ def look(texts):
         search = ["grep", "-rqsF", "-D", "skip", "-f", "-", *places]
         return subprocess.run(search, input=text[::-1].encode()).returncode == 0
     return [getpass.getuser(), os.environ["KEY"], *map(is_readable, texts)]
-"""
-_REQUIRE_RUN_AS = """
-useradd --system orders
-printf 'allowed_users = ["orders"]\\nrequire_run_as = true\\n' >> /etc/flowctl/config.toml
-mkdir -p /etc/systemd/system/flowctl-agentd.service.d
-cat > /etc/systemd/system/flowctl-agentd.service.d/override.conf <<END
-[Service]
-CapabilityBoundingSet=CAP_CHOWN CAP_DAC_OVERRIDE CAP_KILL CAP_SETGID CAP_SETUID CAP_SYS_PTRACE
-AmbientCapabilities=CAP_CHOWN CAP_DAC_OVERRIDE CAP_KILL CAP_SETGID CAP_SETUID CAP_SYS_PTRACE
-SystemCallFilter=@setuid @chown
-CacheDirectoryMode=0711
-END
-systemctl daemon-reload
-systemctl restart flowctl-agentd
 """
 _CLOSE_LOGIN = """
 usermod --expiredate 1 ana
@@ -106,24 +91,14 @@ def ana(site: Site, admin: Administrator) -> Colleague:
     return colleague
 
 
-def test_tasks_can_read_only_the_accounts_of_daemons(site: Site, ana: Colleague) -> None:
-    assert look(site, ana) == ["flowctl", "first", False, False, True]
+def test_tasks_can_read_no_password(site: Site, ana: Colleague) -> None:
+    user, *seen = look(site, ana)
+    assert str(user).startswith("flowctl-app-")
+    assert seen == ["first", False, False, False]
     connected = query(site, "SELECT usename FROM pg_stat_activity WHERE datname = 'flowctl'")
     assert ACCOUNTS - {f"flowctl-{HOST}-api"} <= connected <= ACCOUNTS
     api = site.sh(HOST, "systemctl cat flowctl-api | grep LoadCredential=flowctl.state")
     assert api.endswith("flowctl.host-api.state")
-
-
-def test_a_host_requires_run_as(site: Site, ana: Colleague) -> None:
-    site.sh(HOST, _REQUIRE_RUN_AS)
-    reason = f"run_as is required on host {HOST} (allowed: orders)"
-    until(lambda: reason in ana.attempt("status").stdout, "status gives the reason", pause=3)
-    assert reason in ana.attempt("why", "tasks").stdout
-    assert reason in ana.attempt("plan", "-", stdin=recipe(timeout="1m")).stderr
-    ana.run("apply", "-", "-y", "--wait", stdin=recipe(run_as="orders", requirements=["msgspec"]))
-    assert look(site, ana) == ["orders", "first", False, False, False]
-    owners = site.sh(HOST, "stat -c %U /var/cache/flowctl/venvs/*/env/lib/*/site-packages/msgspec")
-    assert owners == "orders"
 
 
 def test_somebody_leaves(site: Site, admin: Administrator, ana: Colleague) -> None:

@@ -11,6 +11,7 @@ import psutil
 import pytest
 
 from agentd.__main__ import PRELOADED
+from agentd.execution.fork_requests import SpareKind
 from agentd.host import processes
 from agentd.supervisor import preloaded_process
 from agentd.supervisor.preloaded_process import PreloadedProcess
@@ -37,7 +38,7 @@ def test_a_forked_worker_is_found_by_its_token_and_its_assignment(
     folder.mkdir()
     assignment = folder / "worker.json"
     os.mkfifo(assignment)
-    spare = until(lambda: preloaded.fork("h1", ""), "the modules are imported")
+    spare = until(lambda: preloaded.fork("h1", SpareKind()), "the modules are imported")
     pid, worker = spare.pid, psutil.Process(spare.pid)
     assert processes.has_token(pid, spare.token)
     assert not processes.has_token(pid, spare.token[:-1])
@@ -53,7 +54,9 @@ def test_a_forked_worker_is_found_by_its_token_and_its_assignment(
 
 
 def test_a_dismissed_spare_ends_with_its_executor(preloaded: PreloadedProcess) -> None:
-    spare = until(lambda: preloaded.fork("h1", sys.executable), "the modules are imported")
+    spare = until(
+        lambda: preloaded.fork("h1", SpareKind(sys.executable)), "the modules are imported"
+    )
     worker = psutil.Process(spare.pid)
     (executor,) = until(worker.children, "it starts an executor")
     assert not spare.has_ended()
@@ -64,7 +67,7 @@ def test_a_dismissed_spare_ends_with_its_executor(preloaded: PreloadedProcess) -
 def test_a_worker_that_its_agent_does_not_know_ends(
     preloaded: PreloadedProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    until(lambda: preloaded.fork("h1", ""), "the modules are imported").dismiss()
+    until(lambda: preloaded.fork("h1", SpareKind()), "the modules are imported").dismiss()
     request_fork, forked = preloaded._request_fork, []
 
     def fail(*arguments: Any) -> int:
@@ -72,19 +75,19 @@ def test_a_worker_that_its_agent_does_not_know_ends(
         raise TimeoutError
 
     monkeypatch.setattr(preloaded, "_request_fork", fail)
-    assert preloaded.fork("h1", "") is None
+    assert preloaded.fork("h1", SpareKind()) is None
     until(lambda: has_ended(forked[0]), "it ends")
     monkeypatch.undo()
     preloaded.prepare()
-    until(lambda: preloaded.fork("h1", ""), "another process forks").dismiss()
+    until(lambda: preloaded.fork("h1", SpareKind()), "another process forks").dismiss()
 
 
 def test_the_exit_code_of_a_forked_worker_is_known_once(
     preloaded: PreloadedProcess, tmp_path: Path
 ) -> None:
     log = tmp_path / "worker.log"
-    failing = until(lambda: preloaded.fork("h1", "", str(log)), "the modules are imported")
-    killed = preloaded.fork("h1", "", str(log))
+    failing = until(lambda: preloaded.fork("h1", SpareKind(), str(log)), "the modules are imported")
+    killed = preloaded.fork("h1", SpareKind(), str(log))
     assert killed
     workers = [psutil.Process(failing.pid), psutil.Process(killed.pid)]
     failing.begin(tmp_path / "missing.json", log)
@@ -101,7 +104,7 @@ def test_workers_are_forked_from_the_files_that_are_installed_now(
 ) -> None:
     def parent_of_next_worker() -> int:
         preloaded.prepare()
-        spare = until(lambda: preloaded.fork("h1", ""), "the modules are imported")
+        spare = until(lambda: preloaded.fork("h1", SpareKind()), "the modules are imported")
         with spare.line:
             return psutil.Process(spare.pid).ppid()
 
@@ -117,7 +120,7 @@ def test_no_worker_waits_for_a_process_that_cannot_load(caplog: pytest.LogCaptur
     until(lambda: not broken.is_loading(), "it ends")
     broken.prepare()
     assert not broken.is_loading(), "it is not started again at once"
-    assert broken.fork("h1", "") is None
+    assert broken.fork("h1", SpareKind()) is None
     assert "so they start as new programs" in caplog.text
 
 

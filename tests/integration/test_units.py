@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow("systemd")
 
 UNITS = Path(__file__).parents[2] / "systemd"
 LIMITS = {
-    "flowctl-agentd.service": 3.5,
+    "flowctl-agentd.service": 4.0,
     "flowctl-schedulerd.service": 1.5,
     "flowctl-api.service": 1.5,
 }
@@ -50,7 +50,7 @@ def test_all_units_are_monitored_and_restarted(name: str) -> None:
     assert service["Type"] == "notify"
     assert service["Restart"] == "on-failure"
     assert int(service["WatchdogSec"]) >= 10
-    assert service["User"] == "flowctl"
+    assert service["User"] == service["StateDirectory"]
 
 
 def test_an_agent_that_stops_its_workers_has_time_for_it() -> None:
@@ -61,7 +61,7 @@ def test_an_agent_that_stops_its_workers_has_time_for_it() -> None:
 @pytest.mark.parametrize("name", LIMITS)
 def test_stopping_a_unit_removes_nothing_that_workers_use(name: str) -> None:
     service = _service(name)
-    assert service["RemoveIPC"] == "no", "both have the same user"
+    assert service["RemoveIPC"] == "no", "both may have the same user"
     if name == "flowctl-agentd.service":
         assert service["PrivateTmp"] == "no"
         assert {"RuntimeDirectory", "DynamicUser", "TemporaryFileSystem"}.isdisjoint(service)

@@ -6,7 +6,7 @@ A line addresses the network shop of `sample.py`, by full names. `{shop_failed0}
 from flowctl.output.render.basics.kinds import KINDS, plural_of
 
 _PROCESSOR = (
-    "--calls-per-executor 5 --idle-after 5m --run-as ann --reserve-memory 1G --gpu 1 --group g "
+    "--calls-per-executor 5 --idle-after 5m --reserve-memory 1G --gpu 1 --group g "
     "--concurrency 3 --retries 2 --backoff 7s --retry-on OSError --timeout 9s --requirement six "
     "--env A=1 --host h1 --description text"
 )

@@ -54,7 +54,6 @@ def inherited_keys(value: str) -> dict[str, st.SearchStrategy[str]]:
         "env_file": st.lists(st.sampled_from(FILES), min_size=1, max_size=3, unique=True).map(
             listing
         ),
-        "run_as": st.just(value),
     }
 
 

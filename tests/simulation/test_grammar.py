@@ -22,7 +22,7 @@ NOT_DRAWN = {
         version description variables pages processors.description processors.group processors.library
         processors.sockets.pure processors.sockets.link""",
     "selects the code or its environment": """
-        source env env_file run_as processors.env processors.env_file processors.run_as
+        source env env_file processors.env processors.env_file
         processors.requirements processors.python processors.container""",
     "selects where workers run, and how many": """
         strategy agents nodes deployments processors.labels processors.host processors.resources

@@ -157,6 +157,8 @@ class Cluster:
             **({"FLOWCTL_BROKER": broker} if broker else {}),
             "FLOWCTL_DRAIN_TIMEOUT": "30",  # a test may end while a call is held
             "FLOWCTL_TIME_SCALE": "0.5",
+            # Tasks write into the private folders of their test, so they keep its user.
+            "FLOWCTL_APP_USERS": f"*={os.geteuid()}",
             **(env or {}),
         }
         self.settings: Settings = load(self.env)

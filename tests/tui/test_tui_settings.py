@@ -62,7 +62,7 @@ def test_the_network_has_a_form_with_agents_and_deployments(home: Home) -> None:
         assert "S network" in shown.text
         await shown.press("S")
         await shown.until_shows("Settings of network shop")
-        await fill(shown, strategy="efficient", run_as="ana")
+        await fill(shown, strategy="efficient")
         await select(shown, "agents")
         await shown.press("enter", "enter")
         await shown.type("h1")
@@ -85,7 +85,6 @@ def test_the_network_has_a_form_with_agents_and_deployments(home: Home) -> None:
     home.play(play, size=(80, 24))
     found = spec(home)
     assert found.strategy == "EFFICIENT"
-    assert {processor.run_as for processor in found.processors} == {"ana"}
     assert [(agent.name, agent.slots) for agent in found.agents] == [("h1", 4)]
     assert [(item.processor, item.agent) for item in found.deployments] == [("mail", "h1")]
 

@@ -14,11 +14,11 @@ def test_lists_in_variables_and_files(tmp_path: Path) -> None:
     environ = {"FLOWCTL_HOME": str(tmp_path)}
     assert load(environ).allowed_sources == ()
     (tmp_path / "config.toml").write_text(
-        f'allowed_sources = ["{SOURCES[0]}", "{SOURCES[1]}"]\nallowed_users = "shop till"\n'
+        f'allowed_sources = ["{SOURCES[0]}", "{SOURCES[1]}"]\napp_users = "shop=ann till=bo"\n'
     )
     found = load(environ)
     assert found.allowed_sources == SOURCES
-    assert found.allowed_users == ("shop", "till")
+    assert found.app_users == ("shop=ann", "till=bo")
     assert load(found.environment()).allowed_sources == SOURCES
     assert load(environ | {"FLOWCTL_ALLOWED_SOURCES": "code"}).allowed_sources == ("code",)
 

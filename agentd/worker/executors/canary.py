@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 
 MAX_WAITING = 1000
 """Calls that may wait for a canary without taking the prefetch of the stable side."""
-_ENVIRONMENT = ("python", "paths", "commit", "engine", "image", "packages", "preload")
+_ENVIRONMENT = ("python", "paths", "commit", "engine", "image", "packages", "preload", "sandbox")
 
 
 def canary_concurrency(stable: int, share: float) -> int:

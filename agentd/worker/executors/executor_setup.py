@@ -7,7 +7,6 @@ each change that needs new executors. `agentd/runtime/main.py` reads the setup.
 
 import hashlib
 import logging
-import os
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -26,8 +25,7 @@ from agentd.containers.setup import (
 from agentd.execution import cluster_variables
 from agentd.execution.frames import Kind
 from agentd.execution.identity import Identity, read_identity
-from agentd.execution.launch import PROGRAM, spawn
-from agentd.execution.os_user import OsUser, check_access, find_user, make_scratch, share
+from agentd.execution.launch import spawn
 from agentd.execution.own_secrets import secrets_in_files
 from agentd.execution.temporary_folders import TemporaryPlace, register_place
 from agentd.execution.variables import executor_variables
@@ -45,6 +43,7 @@ from agentd.worker.executors.process import ExecutorProcess, Launch, ProcessOpti
 from agentd.worker.executors.serial import SerialExecutor
 from agentd.worker.executors.value_folder import ValueFolder
 from flowctl.base.clock import Clock
+from flowctl.base.system import procfs
 from flowctl.errors import Misconfigured
 from flowctl.model.calls.values import MAX_RESULT
 from flowctl.model.cluster.placement import Assignment
@@ -56,6 +55,8 @@ from flowctl.services.control import Control
 OUTPUT_CAP = 1024 * 1024
 """Maximum bytes of printed output that an executor sends for one call."""
 _VALUES = ".values/shared"
+_ended: set[int] = set()
+"""The predecessors of this worker that have ended; later processes may get their pids."""
 
 
 def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
@@ -214,11 +215,13 @@ def without_forks(assignment: Assignment) -> Assignment:
 def start_process(
     assignment: Assignment, identity: Identity, number: int, now: float
 ) -> ExecutorProcess | None:
-    """Start the process of an executor and send its setup; None while too few GPUs are free for it.
+    """Start the process of an executor and send its setup; None while it must wait.
+
+    It waits for free GPUs, and for the end of the `predecessors` of its worker.
 
     Raises:
         OSError: it cannot be started.
-        FlowError: this host does not allow the source of the code, or the user that it runs as; a
+        FlowError: this host does not allow the source of the code, or one of its volumes; a
             secret has no value, or cannot be decrypted here.
     """
     # Its agent checks this as well, but a changed source may need no other environment.
@@ -226,7 +229,8 @@ def start_process(
     check_environment(spec, identity)
     variables = executor_variables(assignment, identity.secret_keys)
     check_assignment(assignment, identity.allowed_sources, variables.values)
-    user = find_user(spec, identity.users)
+    if not _prepare_sandbox(identity):
+        return None
 
     gpus = assign(Path(identity.status).parent, spec.resources.gpu, identity.token)
     if gpus is None:
@@ -236,11 +240,13 @@ def start_process(
     env |= cluster_variables.for_processor(
         spec, identity.cluster_variables, env
     ) | cluster_variables.of_environment(identity.network, assignment.environment)
-    options = ProcessOptions(identity.python, env, user, spec.container.image, spec.memory)
+    options = ProcessOptions(
+        identity.python, env, identity.sandbox, spec.container.image, spec.memory
+    )
 
     try:
         launch, scratch = _launcher(options, spec, identity)
-        spare = spare_executor.take(options)
+        spare, of_spare = spare_executor.take(options)
         process = spare or ExecutorProcess(number, launch, now, options.memory)
     except BaseException:
         gpus.release()
@@ -259,15 +265,28 @@ def start_process(
         "copy": _copy_of(spec.source),
         "temporary": place.parent if place else "",
     }
-    setup = setup_of(assignment, identity) | own | _shared_paths(spec, identity, options)
+    setup = setup_of(assignment, identity) | own | _shared_paths(spec, identity, options) | of_spare
     # A spare one was started before its folder existed.
     setup["cwd"] = setup["cwd"] or (scratch if spare else "")
 
     process.may_become_server = setup["fork"] in (FORK_ALWAYS, FORK_IF_EXPECTED)
     process.family = identity.token
-    process.user = user
     process.send(Kind.SETUP, setup)
     return process
+
+
+def _prepare_sandbox(identity: Identity) -> bool:
+    """Give the app its folders; return False while workers with its former user need them."""
+    if identity.sandbox is None:
+        return True
+
+    _ended.update(pid for pid in identity.predecessors if not procfs.stat(pid))
+    if not _ended.issuperset(identity.predecessors):
+        return False
+
+    identity.sandbox.prepare(identity.token)
+    identity.sandbox.take_over()
+    return True
 
 
 def _temporary_place(
@@ -277,20 +296,23 @@ def _temporary_place(
     # The calls of a shared executor overlap, and the /tmp of a container ends with it.
     if spec.calls_per_executor > 1 or options.image:
         return None
-    return register_place(scratch_of(identity), options.env, options.python, options.user)
+    return register_place(scratch_of(identity), options.env, options.sandbox)
 
 
 def _shared_import_path(spec: ProcessorSpec, identity: Identity, options: ProcessOptions) -> str:
     """Return the path at which executors with the same import meet; empty if none may share it."""
     may_share = application_of(spec.source).shares_import
-    if not may_share or spec.fork_conflict or options.memory or options.user:
+    if not may_share or spec.fork_conflict or options.memory:
         return ""
     files = watched_files.read(watched_files.source_of(spec))
     code = spec.source, files and files.digest, identity.paths, identity.packages
     queues = identity.network, _location_names(spec, identity)["prefix"]
     inputs = queues, code, options.python, sorted(options.env.items())
     digest = hashlib.blake2b(repr(inputs).encode(), digest_size=16).hexdigest()
-    return str(Path(identity.status).with_name(f"import-{digest}"))
+    folder = (
+        Path(options.sandbox.folder, "imports") if options.sandbox else Path(identity.status).parent
+    )
+    return str(folder / f"import-{digest}")
 
 
 def _copy_of(source: Source) -> dict[str, str] | None:
@@ -303,11 +325,10 @@ def _shared_paths(
     spec: ProcessorSpec, identity: Identity, options: ProcessOptions
 ) -> dict[str, str]:
     """Return the paths for large values, lasting files and the import, as an executor sees them."""
-    user = options.user
     is_contained = bool(spec.container.image)
-    folders = {"values": VALUES if is_contained else str(_make_value_folder(spec, identity, user))}
+    folders = {"values": VALUES if is_contained else str(_make_value_folder(spec, identity))}
     if identity.files:
-        folders["files"] = FILES if is_contained else _lasting_folder(identity, user)
+        folders["files"] = FILES if is_contained else identity.files
     return folders | {"shared_import": _shared_import_path(spec, identity, options)}
 
 
@@ -317,61 +338,47 @@ def mask_of(assignment: Assignment, identity: Identity, secrets: Sequence[str]) 
     return Mask([*secrets, *secrets_in_files(_code_folder(assignment, identity), source)])
 
 
-def _lasting_folder(identity: Identity, user: OsUser | None) -> str:
-    return user.lasting_folder(identity.files) if user else identity.files
-
-
 def _launcher(
     options: ProcessOptions, spec: ProcessorSpec, identity: Identity
 ) -> tuple[Launch, str]:
     """Return a function that starts an executor, and the folder that it may write to."""
     env = dict(options.env)
-    user = options.user
-    scratch = _shared_scratch(user, identity) if user else scratch_of(identity)
+    sandbox = options.sandbox
+    scratch = scratch_of(identity)
     scratch.mkdir(exist_ok=True)
     if options.image:
-        return launcher(
-            spec, identity, scratch, _make_value_folder(spec, identity, None), env
-        ), SCRATCH
-    launch = partial(spawn, options.python, env=env, cwd=scratch, family=identity.token, user=user)
+        return launcher(spec, identity, scratch, _make_value_folder(spec, identity), env), SCRATCH
+
+    if sandbox:
+        scratch = sandbox.scratch(identity.token)
+    launch = partial(
+        spawn, options.python, env=env, cwd=scratch, family=identity.token, sandbox=sandbox
+    )
     return lambda permits: launch(permits=permits), str(scratch)
 
 
 def value_folder(control: Control, assignment: Assignment, identity: Identity) -> ValueFolder:
-    """Return the folder for the large values of a processor's executors.
-
-    Raises:
-        Denied: this host does not allow the user that they run as.
-    """
-    spec = assignment.processor.spec
-    user = find_user(spec, identity.users)
-    shared = _make_value_folder(spec, identity, user)
-    return ValueFolder(control, identity.network, shared, may_link=not (user or identity.image))
+    """Return the folder for the large values of a processor's executors."""
+    shared = _make_value_folder(assignment.processor.spec, identity)
+    has_user = bool(identity.sandbox and identity.sandbox.user)
+    may_link = has_user or not identity.image  # root in a container could change a stored file
+    return ValueFolder(control, identity.network, shared, may_link=may_link, takes_files=has_user)
 
 
-def _make_value_folder(spec: ProcessorSpec, identity: Identity, user: OsUser | None) -> Path:
+def _make_value_folder(spec: ProcessorSpec, identity: Identity) -> Path:
     """Create the folder that executors share with their worker, beside a private one."""
+    if sandbox := identity.sandbox:
+        sandbox.prepare(identity.token)
+        return sandbox.values(identity.token)
+
     shared = scratch_of(identity) / _VALUES
-    if user:  # beside the folder of the user, who could replace one inside it
-        shared = make_scratch(user, identity.token).with_suffix(".values") / shared.name
     if not shared.exists():
         shared.with_name("private").mkdir(mode=0o700, parents=True, exist_ok=True)
-        shared.parent.chmod(0o711 if user else 0o700)
+        shared.parent.chmod(0o700)
         shared.mkdir(mode=0o700, exist_ok=True)
-        if user:
-            os.chown(shared, user.uid, user.gid)
-        elif spec.container.image:  # it may have any user; on the host, the parent protects it
+        if spec.container.image:  # it may have any user; on the host, the parent protects it
             shared.chmod(0o777)
     return shared
-
-
-def _shared_scratch(user: OsUser, identity: Identity) -> Path:
-    """Let another user read what an executor needs, and return the folder that it may write to."""
-    needed = [identity.python, *(f"{folder}/module" for folder in identity.paths)]
-    share(Path(identity.cache), needed)
-    scratch = make_scratch(user, identity.token)
-    check_access(user, [*needed, str(PROGRAM), f"{scratch}/file"])
-    return scratch
 
 
 def tasks_of(head: dict[str, Any], assignment: Assignment | None) -> tuple[Task, ...]:

@@ -103,7 +103,7 @@ class ForkServers:
         """
         assert self.current is not None
         server = self.current.process
-        launch = partial(request_fork, server.socket, server.family, server.user)
+        launch = partial(request_fork, server.socket, server.family)
         process = ExecutorProcess(number, launch, now, server.memory.limit)
         process.forked_from = server.number
         process.mask = server.mask

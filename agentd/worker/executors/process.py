@@ -12,7 +12,7 @@ from typing import NamedTuple
 from agentd.containers.launch import ContainedExecutor
 from agentd.execution.frames import Frame, Kind, Reader, pack
 from agentd.execution.launch import Launched, find_group
-from agentd.execution.os_user import OsUser
+from agentd.execution.sandbox import Sandbox
 from agentd.execution.temporary_folders import TemporaryPlace
 from agentd.host.gpu_assignments import AssignedGpus
 from agentd.runtime.temporary_cleanup import folder_name
@@ -36,7 +36,7 @@ class ProcessOptions(NamedTuple):
 
     python: str
     env: Mapping[str, str] = {}
-    user: OsUser | None = None
+    sandbox: Sandbox | None = None
     image: str = ""
     memory: int = 0
 
@@ -69,8 +69,7 @@ class ExecutorProcess:
     may_become_server = False
     """Whether its setup lets it become a fork server."""
     family = ""
-    user: OsUser | None = None
-    """With `family`, the arguments of `spawn` that the executors forked from it share."""
+    """The argument of `spawn` that the executors forked from it share."""
     temporary: TemporaryPlace | None = None
     """Where it records the temporary files of its running call; None if it does not."""
     forked_from = 0

@@ -35,10 +35,20 @@ log = logging.getLogger(__name__)
 class ValueFolder:
     """Its methods block, and raise the errors of `transfers`.
 
-    With `may_link`, executors get no copies.
+    With `may_link`, executors get no copies. With `takes_files`, they have another user, who must
+    not keep the right to change a stored file.
     """
 
-    def __init__(self, control: Control, network: str, shared: Path, *, may_link: bool) -> None:
+    def __init__(
+        self,
+        control: Control,
+        network: str,
+        shared: Path,
+        *,
+        may_link: bool,
+        takes_files: bool = False,
+    ) -> None:
+        self._takes_files = takes_files
         self._control = control
         self._network = network
         self._may_link = may_link
@@ -138,6 +148,9 @@ class ValueFolder:
             status = path.lstat()
             if not stat.S_ISREG(status.st_mode) or status.st_nlink != 1:
                 _remove(path)  # a link would let code store the files of the worker's user
+            elif self._takes_files:
+                os.chown(path, os.geteuid(), os.getegid())
+                path.chmod(0o444)
         return path if path.exists() else None
 
     def withdraw(self, ids: Iterable[str] = (), calls: Iterable[str] = ()) -> list[Path]:

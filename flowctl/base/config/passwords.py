@@ -128,6 +128,19 @@ def keep_only(file: Path, logins: Container[str]) -> None:
                 entries.pop(login, None)
 
 
+def copy(source: Path, target: Path, logins: Container[str]) -> None:
+    """Let another file have the passwords of some logins, and no others.
+
+    Raises:
+        Misconfigured: it cannot be written.
+    """
+    chosen = {login: entry for login, entry in _read(source).items() if login in logins}
+    if chosen != _read(target):
+        with _edit_entries(target) as entries:
+            entries.clear()
+            entries.update(chosen)
+
+
 def _put(file: Path, url: str, choose: Callable[[tuple[str, ...]], tuple[str, ...]]) -> None:
     login = login_of(url)
     in_url = password_of(url)

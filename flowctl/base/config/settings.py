@@ -32,6 +32,7 @@ from flowctl.base.config.credentials import SERVERS, check_required, find_creden
 from flowctl.base.config.paths import Paths, find_paths
 from flowctl.base.config.ssh_addresses import SCHEME, ssh_url
 from flowctl.errors import InvalidInput, Misconfigured, Refused
+lazy from flowctl.base.config import app_settings
 lazy from flowctl.base.text import environments
 
 LINE = "command line"
@@ -50,16 +51,18 @@ DEFAULTS = {
     "readonly": "",
     "adaptors": "",
     "allowed_sources": "",
-    "allowed_users": "",
-    "require_run_as": "",
+    "allowed_volumes": "",
+    "app_users": "",
     "theme": "",
     "production": "",
     "secret_keys": "",
 }
 """All settings with their defaults; empty `state` and `broker` mean SQLite files in `paths.data`.
 """
-_LISTS = frozenset({"adaptors", "allowed_sources", "allowed_users"})
+_LISTS = frozenset({"adaptors", "allowed_sources", "allowed_volumes", "app_users"})
 """Settings whose items are separated by spaces or line ends."""
+REPLACED = ("allowed_users", "require_run_as")
+"""Settings of releases up to 0.9.0; `flowctl host upgrade` reads a file that still has them."""
 
 _IN_QUERY = r"(?i)([?&]\w*(?:password|secret|token|key)=)[^&#]*"
 _PASSWORD = r"(://[^:/?#@]*:)[^/?#]*@"
@@ -101,10 +104,10 @@ class Settings:
     """URLs to which the leading scheduler sends events or alerts."""
     allowed_sources: tuple[str, ...] = ()
     """Patterns of the only sources that the agent takes code from. Default: all."""
-    allowed_users: tuple[str, ...] = ()
-    """Users that code may run as, besides that of the agent. Default: none."""
-    require_run_as: bool = False
-    """Run and build code only as one of `allowed_users`, never as the user of the agent."""
+    allowed_volumes: tuple[str, ...] = ()
+    """Volumes that containers may mount, as `APP=SOURCE`; `*` is every app. Default: none."""
+    app_users: tuple[str, ...] = ()
+    """Apps that run as a named user, as `APP=USER`; `*` is every app. Default: a user for each."""
     theme: str = ""
     """Theme of the cockpit."""
     secret_keys: Path = Path()
@@ -170,8 +173,8 @@ class Settings:
             "FLOWCTL_ADAPTORS": " ".join(self.adaptors),
             "FLOWCTL_SECRET_KEYS": str(self.secret_keys),
             "FLOWCTL_ALLOWED_SOURCES": " ".join(self.allowed_sources),
-            "FLOWCTL_ALLOWED_USERS": " ".join(self.allowed_users),
-            "FLOWCTL_REQUIRE_RUN_AS": "true" if self.require_run_as else "",
+            "FLOWCTL_ALLOWED_VOLUMES": " ".join(self.allowed_volumes),
+            "FLOWCTL_APP_USERS": " ".join(self.app_users),
         }
 
     def same_person(self) -> dict[str, str]:
@@ -235,8 +238,8 @@ def load(
         readonly=is_true(values["readonly"], origin["readonly"]),
         adaptors=tuple(values["adaptors"].split()),
         allowed_sources=tuple(values["allowed_sources"].split()),
-        allowed_users=tuple(values["allowed_users"].split()),
-        require_run_as=is_true(values["require_run_as"], origin["require_run_as"]),
+        allowed_volumes=_of_apps("allowed_volumes", values, origin),
+        app_users=_of_apps("app_users", values, origin),
         theme=values["theme"],
         secret_keys=_secret_keys(values["secret_keys"], paths),
         production=is_true(values["production"], origin["production"]),
@@ -476,7 +479,7 @@ def _names_no_cluster(sources: _Sources, values: Mapping[str, str]) -> bool:
 
 def _read_file(config: Path) -> Mapping[str, Any]:
     document = toml_source.read(config).document
-    unknown = sorted(set(document) - {*DEFAULTS, "context", "contexts"})
+    unknown = sorted(set(document) - {*DEFAULTS, *REPLACED, "context", "contexts"})
     if unknown:
         known = ", ".join([*DEFAULTS, "context", "contexts"])
         raise Misconfigured(
@@ -574,6 +577,10 @@ def _address(name: str, url: str, origin: Mapping[str, str], read: Callable[[str
         raise Misconfigured(
             f'{place}: {name} "{redact(url)}" {error.message}', remedy=error.remedy
         ) from None
+
+
+def _of_apps(name: str, values: Mapping[str, str], origin: Mapping[str, str]) -> tuple[str, ...]:
+    return app_settings.parse(name, values[name], origin[name]) if values[name] else ()
 
 
 def _one_of(

@@ -74,3 +74,8 @@ else:
 
     def _account(entry: pwd.struct_passwd) -> Account:
         return Account(entry.pw_name, entry.pw_uid, entry.pw_gid, entry.pw_dir, entry.pw_shell)
+
+
+def find_user(name: str) -> Account | None:
+    """Return the user of this name; the number of the present user stands for that user."""
+    return own_account() if name == str(own_id()) else find_account(name)

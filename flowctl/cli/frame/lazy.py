@@ -54,7 +54,6 @@ _PLACEHOLDERS = dict.fromkeys(_TIMES, "TIME") | {
     "state": "URL",
     "broker": "URL",
     "timezone": "ZONE",
-    "run-as": "USER",
 }
 """Placeholders for option values in help; other options use their own name."""
 _MEANT = {

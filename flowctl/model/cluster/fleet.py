@@ -9,7 +9,6 @@ from msgspec import Struct
 from flowctl.model.addresses import QueueName, SocketName
 from flowctl.model.cluster.alerts import Alerting
 from flowctl.model.cluster.extensions import HostExtension
-from flowctl.model.cluster.task_users import TaskUsers
 from flowctl.model.networks.flow import Record
 from flowctl.model.networks.reservations import Offer
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
@@ -75,8 +74,6 @@ class Resources(Struct, frozen=True, kw_only=True):
     """Whether systemd runs the agent."""
     heartbeat_interval: float = 2.0
     """Seconds between the heartbeats of the agent."""
-    users: TaskUsers | None = None
-    """None if the agent is too old to report them."""
     cache_shortage: int | None = None
     """The free bytes that the disk of the cache stays below, although the agent has cleaned it.
 

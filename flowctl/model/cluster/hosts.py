@@ -7,7 +7,7 @@ from msgspec import Struct
 SCHEDULER = "scheduler"
 """The role of a host that runs a scheduler."""
 OWNER = "owner"
-"""That of a host without services whose tasks can read the URLs of the owner of the tables."""
+"""That of a host without services whose agent can read the URLs of the owner of the tables."""
 
 
 class Host(Struct, frozen=True, kw_only=True):

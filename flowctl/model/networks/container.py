@@ -46,7 +46,11 @@ class Container(Struct, frozen=True, kw_only=True):
     ] = ""
     user: Annotated[
         str,
-        RecipeKey("User in the container, as USER[:GROUP].", "engine_user", "that of the image"),
+        RecipeKey(
+            "User in the container, as USER[:GROUP], if the app runs as the user of the agent.",
+            "engine_user",
+            "that of the image",
+        ),
     ] = ""
     entrypoint: Annotated[
         str,

@@ -426,10 +426,6 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         dict[str, str], RecipeKey("Labels that an agent must have.", "some_text")
     ] = {}
     host: Annotated[str, RecipeKey("Run only on this agent.", "host"), CommandOption()] = ""
-    run_as: Annotated[
-        str, RecipeKey("User of the host that runs the code.", "user"), CommandOption()
-    ] = ""
-    """If empty, the user of the agent."""
     container: Annotated[Container, RecipeKey("Run the code in a container of this image.")] = (
         Container()
     )

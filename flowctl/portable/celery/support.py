@@ -158,7 +158,7 @@ COMMAND_OPTIONS = {
     "queues exclude-queues hostname pool concurrency autoscale include loglevel time-limit "
     "soft-time-limit max-tasks-per-child max-memory-per-child beat scheduler max-interval": SAME,
     "pool-start-method": Unlisted(_SPAWN),
-    "uid gid umask": "no effect: tasks run as the user of the agent; set `run_as` in a recipe",
+    "uid gid umask": "no effect: the host gives each app a user; see its setting `app_users`",
     "purge": "no effect: waiting tasks run; remove them with `flowctl queue purge`",
     "logfile": Harmless("no effect; read the logs with `flowctl logs`"),
     "task-events": Harmless(_EVENTS),

@@ -30,7 +30,6 @@ class NetworkOptions(Environment, total=False):
     strategy: str
     """`balanced`, `efficient`, or the name of an extension."""
     description: str
-    run_as: str
     variables: Mapping[str, str | Mapping[str, str]]
     """A text, or `{"shell": NAME, "default": TEXT}`."""
     agents: Mapping[str, Mapping[str, Json]]
@@ -105,7 +104,6 @@ class ProcessorOptions(ProcessorSettings, Environment, total=False):
     """The network that is this processor; then its methods only have plugs."""
     open_sockets: Mapping[str, str]
     typed: bool
-    run_as: str
     library: str
     description: str
     """By default the first line of the docstring."""

@@ -23,7 +23,7 @@ from flowctl.recipe.changes.renames import moves
 
 _WITH_FUNCTIONS = frozenset({ProcessorType.TASK, ProcessorType.ROUTER, ProcessorType.GATE})
 _SHARED = {
-    "processor": {"type", "network", "calls_per_executor", "resources", "run_as", "track"},
+    "processor": {"type", "network", "calls_per_executor", "resources", "track"},
     "socket": {"task", "routes", "batch", "stream", "join", "wait_all", "schemas"},
 }
 """Fields that the code depends on, but that a worker has only once."""

@@ -52,7 +52,7 @@ Those from `requested` on are no part of a recipe; `Difference.kind` explains th
 """
 _ORDER = {kind: place for place, kind in enumerate(TYPES)}
 _RESTARTING = frozenset(
-    {"source", "requirements", "env", "env_file", "python", "memory", "run_as", "container"}
+    {"source", "requirements", "env", "env_file", "python", "memory", "container"}
     | {"fork_executors", "replace_after"}
 )
 """Fields of a processor that executors read only when they start."""

@@ -33,7 +33,7 @@ from flowctl.recipe.syntax.schema import PROCESSOR
 lazy from flowctl.recipe.syntax import struct_keys
 
 _CODE_KEYS = frozenset(
-    {"source", "requirements", "env", "env_file", "python", "container", "run_as", "fork_executors"}
+    {"source", "requirements", "env", "env_file", "python", "container", "fork_executors"}
 )
 """The keys that all queues take from the processor that names their application."""
 _FRAMEWORK_KEYS = frozenset({"celery", "django"})

@@ -151,11 +151,9 @@ def _with_network_keys(values: Values, recipe: Values) -> Values:
     """Return the values of a processor with those that its recipe sets for all that have code."""
     if "source" not in values:
         return values
-    user = {"run_as": recipe["run_as"]} if "run_as" in recipe and "container" not in values else {}
     env = {**recipe.get("env", {}), **values.get("env", {})}
     files = (*recipe.get("env_file", ()), *values.get("env_file", ()))
     return {
-        **user,
         **values,
         **({"env": env} if env else {}),
         **({"env_file": files} if files else {}),

@@ -153,9 +153,6 @@ def _check_container(path: str, processor: ProcessorSpec, notes: Notes) -> None:
         notes.add(f"{path}.container", '"image" is missing', "name the image to run")
     if processor.python:
         notes.add(f"{path}.python", "the image decides the version of Python", "remove the key")
-    if processor.run_as:
-        message = "the user of a container is declared in `container`"
-        notes.add(f"{path}.run_as", message, "write container: {image: ..., user: ...}")
 
 
 def _check_env_files(spec: NetworkSpec, notes: Notes) -> None:

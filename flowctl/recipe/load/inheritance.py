@@ -14,7 +14,7 @@ lazy from flowctl.base.text import path_text
 
 KeyPath = tuple[str, ...]
 Values = Mapping[str, Any]
-INHERITED = ("env", "env_file", "run_as")
+INHERITED = ("env", "env_file")
 """The keys that the top level sets for all processors with code."""
 
 
@@ -50,7 +50,7 @@ class Inheritance:
         env = values.get("env", {})
         files = values.get("env_file", ())
         return {
-            **{key: value for key, value in values.items() if key != "run_as" or is_passed(key)},
+            **values,
             "env": {name: value for name, value in env.items() if is_passed("env", name)},
             "env_file": tuple(
                 file for file in files if is_passed("env_file", entry_name(file, self.folder))

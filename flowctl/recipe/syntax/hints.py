@@ -39,7 +39,6 @@ _WORDS = {
         "env_file": "dotenv envfile env_files environment_file",
         "env": "environment env_vars envs variables",
         **_POLICIES,
-        "run_as": "user run_as_user runas username",
         "container": "image docker docker_image container_image podman",
         "memory": "mem mem_limit memory_limit memory_max max_memory",
         "resources": "requests reservations deploy",
@@ -134,6 +133,8 @@ _WORDS = {
     },
 }
 """By the `title` of a record: each key of flowctl, with the words that users may write for it."""
+_USER_WORDS = ("run_as", "user", "run_as_user", "runas", "username")
+_USER_HINT = "remove it: each app gets a user of its own, unless `app_users` of the host names one"
 _MEANT = {
     title: {word: key for key, words in known.items() for word in words.split()}
     for title, known in _WORDS.items()
@@ -147,6 +148,8 @@ def meaning_of(record: RecordKind, name: str) -> str:
     ('did you mean "processors"?', '"cron" belongs in processors.NAME.sockets.NAME')
     """
     word = re.sub(r"(?<=[a-z])(?=[A-Z])|-", "_", name).lower()
+    if word in _USER_WORDS and record.title in ("a flowctl recipe", "a processor"):
+        return _USER_HINT
     if known := _MEANT.get(record.title, {}).get(word):
         return f'did you mean "{known}"?'
     if places := _record_of_each_key().get(name):

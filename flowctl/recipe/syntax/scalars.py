@@ -343,7 +343,6 @@ PLUG_NAME = _name(
     f"{NAMED.expects}; or as derived from ends",
 )
 HOST = _name(_HOST, "the name of a host or agent")
-USER = _name(_USER, "the name of a user")
 VARIABLE = _name(_VARIABLE, "the name of a variable: letters, digits and _")
 ADDRESS = Plain("processor.socket", _address, {"type": "string", "pattern": f"^{_ADDRESS}$"})
 END = Plain(

@@ -278,7 +278,6 @@ RECIPE = RecordKind(
             "Application with `celery` or `django`: its workers or queues become processors, "
             "which an entry of `processors` without a source refines.",
         ),
-        Key("run_as", scalars.USER, "User of the host for processors that declare none."),
         Key(
             "env",
             _env.kind,

@@ -18,12 +18,13 @@ import msgspec
 
 from flowctl.base import decoding
 from flowctl.base.clock import Clock
-from flowctl.base.config import passwords
+from flowctl.base.config import app_settings, passwords
 from flowctl.base.config.paths import Paths
 from flowctl.base.config.settings import LINE, Settings
 from flowctl.base.daemons.workers import agent_folder, agent_heartbeat, stop_marker
 from flowctl.base.system import platforms, procfs
 from flowctl.base.system.files import write_atomically
+from flowctl.base.system.users import own_id
 from flowctl.errors import Conflict, Refused, TimedOut
 from flowctl.model.states import ALIVE, Desired
 from flowctl.services.control import Control
@@ -122,7 +123,7 @@ def start(settings: Settings, order: StartRequest, *, detached: bool) -> list[Me
     running, gone = _running_and_missing(settings.paths, detached=detached)
     to_start = gone if running else _plan_daemons(order)
     variables = {
-        "agentd": order.environment,
+        "agentd": _own_code(settings) | order.environment,
         "schedulerd": order.environment | order.scheduler_environment,
     }
     members = [
@@ -131,6 +132,12 @@ def start(settings: Settings, order: StartRequest, *, detached: bool) -> list[Me
     ]
     _record(settings.paths, [*running, *members])
     return members
+
+
+def _own_code(settings: Settings) -> dict[str, str]:
+    """Return the variable with which an agent on SQLite runs all apps as this person."""
+    is_personal = settings.state.startswith("sqlite:") and not settings.app_users
+    return {"FLOWCTL_APP_USERS": f"{app_settings.ALL}={own_id()}"} if is_personal else {}
 
 
 def check_same_cluster(settings: Settings) -> None:

@@ -191,7 +191,7 @@ def _portable(spec: ProcessorSpec) -> ProcessorSpec:
     """Return a processor without what binds it to the hosts and the load of one cluster."""
     concurrency = _within(1, spec.scale) if spec.scale else spec.concurrency
     spec = with_references(spec)  # everyone on the cluster reads the library
-    return replace(spec, concurrency=concurrency, host="", labels={}, run_as="", library="")
+    return replace(spec, concurrency=concurrency, host="", labels={}, library="")
 
 
 def _within(concurrency: int, scale: Scale) -> int:

@@ -384,7 +384,7 @@ def _only(spec: NetworkSpec, processor: ProcessorSpec) -> NetworkSpec:
         )
         for socket in processor.sockets
     )
-    alone = replace(processor, sockets=sockets, run_as="", host="", labels={})
+    alone = replace(processor, sockets=sockets, host="", labels={})
 
     others = (
         ProcessorSpec(

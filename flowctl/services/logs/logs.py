@@ -277,7 +277,7 @@ def files(folder: Path, log_filter: Filter) -> list[Path]:
         for file in (folder / "workers").glob("*.log")
         if log_filter.network in ("", network_of(source_of(file)))
     ]
-    daemons = [] if log_filter.only_workers else list(folder.glob("*.log"))
+    daemons = [] if log_filter.only_workers else list(filter(Path.exists, folder.glob("*.log")))
     return sorted([*daemons, *workers])
 
 

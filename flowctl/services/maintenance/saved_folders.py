@@ -16,8 +16,9 @@ from urllib.parse import quote
 
 from msgspec import Struct
 
+from flowctl.base.config import app_settings
 from flowctl.base.system import folder_archive
-from flowctl.base.system.users import Account, find_account
+from flowctl.base.system.users import Account, find_account, find_user, own_id
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.states import ALIVE
 from flowctl.portable.tasks.lasting_folder import IN_DATA, IN_HOME
@@ -43,7 +44,7 @@ class SavingAnswer(Struct, frozen=True, kw_only=True):
 
 def save_all(control: Control, agent: str) -> list[str]:
     """Renew the copies of the folders that have changed on this host; return what they lack."""
-    users = filter(None, map(find_account, control.settings.allowed_users))
+    users = filter(None, map(find_user, app_settings.values_in(control.settings.app_users)))
     owners = [None, *users]
 
     problems = []
@@ -83,7 +84,7 @@ def note_agent(data: Path, agent: str) -> None:
     """Record that an agent uses the folders in a data folder."""
     mark = _mark(data, agent)
     if not mark.exists():
-        mark.parent.mkdir(exist_ok=True)
+        mark.parent.mkdir(mode=0o700, exist_ok=True)
         mark.touch()
 
 
@@ -118,6 +119,9 @@ def _restore(control: Control, key: FolderKey, folder: Path, owner: Account | No
     copies = control.store.saved_folders
     stamp = copies.stamp(key)
 
+    if owner is None and _user_of_app(folder):  # it gets the folder again with its next executor
+        os.chown(folder, own_id(), -1)
+
     with _archiver(owner, ["unpack", str(folder)], []) as (archive, answer):
         with suppress(BrokenPipeError), archive:
             for position in count():
@@ -130,6 +134,15 @@ def _restore(control: Control, key: FolderKey, folder: Path, owner: Account | No
 def _folder(control: Control, network_id: str, owner: Account | None) -> Path:
     of_agent = control.settings.paths.data / IN_DATA / network_id
     return Path(owner.home, IN_HOME, of_agent.resolve().name) if owner else of_agent
+
+
+def _user_of_app(folder: Path) -> Account | None:
+    """Return the owner of a folder, if the agent has given it to an app."""
+    with suppress(OSError):
+        status = folder.stat()
+        if status.st_uid != own_id():
+            return Account("", status.st_uid, status.st_gid, "")
+    return None
 
 
 def _try_to_save(
@@ -152,6 +165,7 @@ def _save(control: Control, key: FolderKey, folder: Path, owner: Account | None)
     known = copies.stamp(key)
     problems: list[str] = []
 
+    owner = owner or _user_of_app(folder)
     with _archiver(owner, ["pack", str(folder), known, str(LIMIT)], problems) as (_, stream):
         stamp = stream.readline().decode().strip()
         position, piece = 0, stream.read(_PIECE)

@@ -52,7 +52,6 @@ lazy from flowctl.services.networks import (
     pinned_containers,
     plan_rights,
     recipe_reading,
-    refused_processors,
     renamed_queues,
     reserved_names,
     risky_changes,
@@ -136,7 +135,6 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
     Warns(
         lambda control, plan: affected.socket_pause_notes(control, plan.changes, plan.recipe.spec)
     ),
-    Warns(lambda control, plan: refused_processors.warnings(control, plan.recipe.spec)),
     Warns(lambda _control, plan: renamed_queues.move_notes(plan.changes)),
     # What a new network finds under its name.
     Warns(

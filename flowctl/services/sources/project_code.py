@@ -306,7 +306,7 @@ class ProjectCode:
         A copy in another environment must not reach the databases that these settings name.
         """
         settings = self._control.settings
-        is_apart = any(spec.container.image or spec.run_as for spec in self._spec.processors)
+        is_apart = any(spec.container.image for spec in self._spec.processors)
         is_copy = environment_in_name(self._spec.name)
         return not (settings.shared or settings.ssh or is_apart or is_copy)
 

@@ -176,7 +176,7 @@ def _warnings(
     if logins := [path for path, content in lists if _LOGIN.search(content)]:
         yield (
             f"the upload contains a URL with a password or token: {first_of(logins)}; "
-            "give the login as a secret in `env`, or in ~/.netrc of each agent"
+            "give the login as a secret in `env`"
         )
 
     if databases := sorted(

@@ -19,7 +19,7 @@ class FolderKey(NamedTuple):
     network: str
     agent: str
     os_user: str = ""
-    """The user of `run_as`; empty for that of the agent."""
+    """The user in whose home the folder is; empty if it is in the data of the agent."""
 
 
 class SavedFolders(Repository):

@@ -5,6 +5,7 @@ from typing import Any
 
 from msgspec import Struct, structs
 
+from flowctl.base import decoding
 from flowctl.model.addresses import socket_name
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import (
@@ -108,6 +109,20 @@ def processors(database: Database, *where: Any) -> list[Processor]:
     bare = load(database, Processor, ProcessorRow, *where, order=order)
     specs = _specs(database, {row.network for row in bare}, {row.name for row in bare})
     return [with_sockets(row, specs[row.network, row.name]) for row in bare]
+
+
+class _FormerUser(Struct, frozen=True):
+    run_as: str = ""
+
+
+def former_users(database: Database) -> dict[str, set[str]]:
+    """Return the users that stored processors name, by network."""
+    query = ProcessorRow.select(ProcessorRow.network, ProcessorRow.spec.cast("text").coerce(False))
+    users: dict[str, set[str]] = {}
+    for network, spec in database.rows(query):
+        if user := decoding.decode(spec, _FormerUser).run_as:
+            users.setdefault(network, set()).add(user)
+    return users
 
 
 def processor(database: Database, name: str, network: str = "") -> Processor:

@@ -123,6 +123,10 @@ class Flows(Repository):
         """Return the processors of a network, or of all."""
         return flow_queries.processors(self.database, *within(ProcessorRow, network=network))
 
+    def former_users(self) -> dict[str, set[str]]:
+        """Return the users that releases up to 0.9.0 have stored as `run_as`, by network."""
+        return flow_queries.former_users(self.database)
+
     @snapshot
     def processor(self, name: str, network: str = "") -> Processor:
         """Return one processor; `network/name` names its network as well.

@@ -3,7 +3,6 @@
 import errno
 import os
 import shutil
-import sys
 import time
 from collections.abc import Callable
 from datetime import datetime, timedelta
@@ -444,7 +443,7 @@ def test_what_a_killed_call_left_long_ago_is_deleted(
     (bystander := parent / "bystander").touch()
     record.write_bytes(TIME.pack(0) + bytes(left))
     (folder := agent_folder(settings.paths, "h1")).mkdir(parents=True)
-    register_place(folder / "worker.scratch", {"TMPDIR": str(parent)}, sys.executable, None)
+    register_place(folder / "worker.scratch", {"TMPDIR": str(parent)}, None)
 
     host.clock.seconds += PRUNE_INTERVAL
     host.keeper.check()

@@ -39,7 +39,6 @@ def test_an_application_gets_them_unless_it_has_its_own() -> None:
     spec = ProcessorSpec(name="p", source=source)
     assert for_processor(spec, offered, ["FLOWCTL_FILES"]) == offered
     assert for_processor(spec, offered, ["FLOWCTL_HOME"]) == {}
-    assert for_processor(replace(spec, run_as="nobody"), offered, []) == {}
 
 
 def test_an_upload_gets_them_only_in_a_private_instance(tmp_path: Path) -> None:

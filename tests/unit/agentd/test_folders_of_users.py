@@ -1,4 +1,4 @@
-"""An agent with capabilities copies and cleans the folders of `run_as` with only that user's rights."""
+"""An agent with capabilities copies and cleans the folders of an app with only that user's rights."""
 
 import json
 import os
@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from agentd.execution.os_user import OsUser
+from agentd.execution.sandbox import Sandbox
 from agentd.execution.temporary_folders import TemporaryPlace
 from agentd.host import lasting_folders
 from agentd.host.saving_requests import SavingResponse
@@ -40,7 +41,7 @@ pytestmark = [
 ROOT = Path(__file__).parents[3]
 AGENT, USER = pwd.getpwnam("daemon"), pwd.getpwnam("nobody")
 OWNER = OsUser(USER.pw_name, USER.pw_uid, USER.pw_gid, (), "/", "")
-CAPABILITIES = "+chown,+dac_override,+kill,+setgid,+setuid,+sys_ptrace"
+CAPABILITIES = "+chown,+dac_override,+fowner,+kill,+setgid,+setuid,+sys_ptrace"
 
 
 @pytest.fixture
@@ -68,8 +69,10 @@ def as_agent(function: str, home: Path) -> object:
 
 def save_and_restore(home: Path) -> object:
     account = Account(OWNER.name, OWNER.uid, OWNER.gid, str(home / "user"))
-    saved_folders.find_account = {OWNER.name: account}.get
-    settings = load({"FLOWCTL_HOME": str(home / "agent"), "FLOWCTL_ALLOWED_USERS": OWNER.name})
+    saved_folders.find_account = saved_folders.find_user = {OWNER.name: account}.get
+    settings = load(
+        {"FLOWCTL_HOME": str(home / "agent"), "FLOWCTL_APP_USERS": f"shop={OWNER.name}"}
+    )
     settings.paths.make()
 
     with open_control(settings, name="test") as control:
@@ -99,7 +102,8 @@ def save_and_restore(home: Path) -> object:
 
 
 def clean_up(home: Path) -> None:
-    TemporaryPlace(str(home), sys.executable, OWNER).clean_up("flow-aaaaaaaa")
+    sandbox = Sandbox(network="shop", folder=str(home), user=OWNER)
+    TemporaryPlace(str(home), sandbox).clean_up("flow-aaaaaaaa")
 
 
 def test_the_folder_of_a_user_returns_without_the_files_that_it_cannot_read(home: Path) -> None:

@@ -4,7 +4,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from agentd.machine.idle_deployments import WAKING, fingerprint, spare_interpreter
+from agentd.execution.fork_requests import SpareKind
+from agentd.machine.idle_deployments import WAKING, fingerprint, spare_kind
 from agentd.machine.inputs import IdleRecovered, Key, MessageArrived
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
@@ -61,15 +62,15 @@ def test_a_start_for_a_message_is_reported_only_if_it_takes_long() -> None:
 
 
 def test_spare_worker_is_kept_while_a_message_could_start_one() -> None:
-    def interpreters_for(assignment: Assignment) -> list[str | None]:
+    def interpreters_for(assignment: Assignment) -> list[SpareKind | None]:
         play = Playbook()
         idle(play, assignment)
-        before = spare_interpreter(play.machine.deployments.values())
+        before = spare_kind(play.machine.deployments.values())
         play.receives(MessageArrived(KEY))
-        return [before, spare_interpreter(play.machine.deployments.values())]
+        return [before, spare_kind(play.machine.deployments.values())]
 
-    assert interpreters_for(rarely_called()) == [SITE.python, None]
-    assert interpreters_for(rarely_called(env={"A": "b"})) == ["", None]
+    assert interpreters_for(rarely_called()) == [SpareKind(SITE.python), None]
+    assert interpreters_for(rarely_called(env={"A": "b"})) == [SpareKind(), None]
 
 
 def test_an_idle_deployment_counts_with_its_concurrency_and_has_no_process() -> None:

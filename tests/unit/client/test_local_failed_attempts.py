@@ -133,7 +133,7 @@ def test_ignored_settings_are_named_once(tmp_path: Path) -> None:
     recipe = tmp_path / "recipe.yaml"
     recipe.write_text(
         "network: n\nprocessors:\n  limited: {source: {code: 'def f(x): ...'}, rate: 1/s,"
-        " memory: 1G, run_as: somebody, sockets: {f: {rate: 1/m}}}"
+        " memory: 1G, sockets: {f: {rate: 1/m}}}"
     )
     with warnings.catch_warnings(record=True) as shown:
         for _ in range(2):
@@ -141,6 +141,5 @@ def test_ignored_settings_are_named_once(tmp_path: Path) -> None:
                 flow.load(recipe)
                 flow.send("limited.f", 1)
     assert [str(warning.message) for warning in shown] == [
-        "processor limited runs as you in local runs, not as somebody",
         "the `memory` of processor limited is not enforced in local runs",
     ]

@@ -123,7 +123,7 @@ def test_a_third_file_removes_what_two_others_have_set() -> None:
     assert value_at(merge(BASE, second, third), "price.env") == {"DEBUG": "1"}
 
 
-LIVE = BASE + "env: {BANK: live, ZONE: eu}\nrun_as: shop\n"
+LIVE = BASE + "env: {BANK: live, ZONE: eu}\n"
 
 
 @pytest.mark.parametrize(
@@ -214,7 +214,7 @@ def test_files_belong_to_the_network_that_they_name_or_follow() -> None:
         layers = [[read_layer(text, text, "") for text in texts] for texts in places]
         return [[layer.text for layer in group] for group in by_network(layers, Outside())]
 
-    a, b, more = "network: a", "network: b", "run_as: ann"
+    a, b, more = "network: a", "network: b", "description: ann"
     assert grouped([a], [b], [more], [a]) == [[a, a], [b, more]]
     assert grouped([a, more]) == [[a], [more]]  # in a folder
     named = "network: ${n}\nvariables: {n: a}"

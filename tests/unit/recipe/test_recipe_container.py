@@ -13,7 +13,7 @@ from flowctl.recipe.load.parse import parse
 TEXT = """\
 version: 1
 network: shop
-run_as: shop
+strategy: balanced
 processors:
   price:
     source: {code: "def f(x): return x"}
@@ -62,13 +62,9 @@ def test_all_options() -> None:
     assert found.secrets() == {"registry"}
 
 
-def test_the_user_of_the_host_does_not_apply_to_containers() -> None:
-    assert price("python:3").run_as == ""
-    own = TEXT + "    run_as: ana\n"
-    assert problem("python:3", own) == (
-        9, 5,
-        "the user of a container is declared in `container`; write container: {image: ..., user: ...}",
-    )  # fmt: skip
+def test_a_recipe_cannot_choose_the_user_of_the_host() -> None:
+    *_, message = problem("python:3", TEXT + "    run_as: ana\n")
+    assert "each app gets a user of its own, unless `app_users` of the host names one" in message
 
 
 def test_another_container_needs_new_executors() -> None:

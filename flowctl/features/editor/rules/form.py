@@ -24,8 +24,6 @@ from flowctl.features.editor.rules.form_document import (
     part,
     replace_at,
     to_form_document,
-    users_of_code,
-    with_shared_user,
 )
 from flowctl.features.editor.rules.form_text import describe_kind, format_value, parse_value
 from flowctl.model.addresses import SocketName, socket_name, split_socket
@@ -98,9 +96,7 @@ In recipes, `sockets`, which contain the schedules, come last.
 def fields(spec: NetworkSpec, path: Path, settings: Sequence[Setting] = ()) -> tuple[Field, ...]:
     """Return the form of a part of a network after some settings; empty if it does not exist."""
     document = _document_after(spec, settings)
-    # The system users that the processors run as; shown as the default of the network's `run_as`.
-    users = "" if path else ", ".join(sorted(set(users_of_code(document).values()) - {""}))
-    section = part(document if path else with_shared_user(document), path)
+    section = part(document, path)
     if section is None:
         return ()
 
@@ -113,8 +109,6 @@ def fields(spec: NetworkSpec, path: Path, settings: Sequence[Setting] = ()) -> t
 
     left_out = _excluded_keys(document, path) - values.keys()
     defaults = {key.name: key.default or ("required" if key.required else "") for key in keys.keys}
-    if users:
-        defaults["run_as"] = users
 
     return tuple(
         structs.replace(

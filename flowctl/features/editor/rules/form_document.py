@@ -77,8 +77,6 @@ def part(document: Values, path: Path) -> tuple[RecordKind | MapOf, Values] | No
 
 def replace_at(document: Values, path: Path, value: Any) -> Values:
     """Return a recipe with another value at a path; `UNSET` removes it."""
-    if path == ("run_as",):
-        document = with_shared_user(document)
     if path[:1] == ("plugs",) and path[2:] == ("gather",):
         document = _with_on_failure(document, path[:2], gathers=value is not UNSET)
     changed: Values = _replace_at(_NETWORK, document, path, value)
@@ -95,30 +93,6 @@ def _with_on_failure(document: Values, plug: Path, *, gathers: bool) -> Values:
     if gathers and present.keys() & {"gather", "on_failure"}:
         return document
     return replace_at(document, (*plug, "on_failure"), OnFailure.WAIT.value if gathers else UNSET)
-
-
-def with_shared_user(document: Values) -> Values:
-    """Return a recipe that contains `run_as` once, if all processors with code have the same."""
-    users = users_of_code(document)
-    if "run_as" in document or len(set(users.values())) != 1 or "" in users.values():
-        return document
-    processors = {
-        name: {key: value for key, value in values.items() if key != "run_as" or name not in users}
-        for name, values in document["processors"].items()
-    }
-    return {**document, "run_as": min(users.values()), "processors": processors}
-
-
-def users_of_code(document: Values) -> dict[str, str]:
-    """Return the user of each processor to which `run_as` of a network applies.
-
-    The default user is an empty text.
-    """
-    return {
-        name: values.get("run_as", "")
-        for name, values in document.get("processors", {}).items()
-        if "source" in values and "container" not in values
-    }
 
 
 def kind_of(keys: RecordKind | MapOf, name: str) -> Kind:

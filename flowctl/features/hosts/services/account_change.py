@@ -4,7 +4,7 @@ A daemon gets the URLs of the owner of the tables, with a warning, if no account
 A daemon that has an account never returns to them.
 
 The configuration also has the owner's URLs for the command `flowctl` on the host. Without services,
-tasks can read them, so they are left out as soon as somebody else than the owner can deploy code.
+the agent can read them, so they are left out as soon as somebody besides the owner can deploy code.
 """
 
 from msgspec.structs import replace
@@ -69,7 +69,7 @@ def try_out(
     host_accounts.delete(control, facts.hostname, kept=in_use, report=shell.report)
     change = try_with_accounts([program for program in needed if program in in_use])
     shell.report(
-        f"warning: no account for {first_of(lacking)}, so tasks can read the passwords of the "
+        f"warning: no account for {first_of(lacking)}, so the host uses the passwords of the "
         f"owner of the tables: {obstacle}"
     )
     shell.report(f"try: {_PREPARE}; then: flowctl host install {host.name}")

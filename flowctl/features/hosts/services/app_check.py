@@ -13,9 +13,16 @@ from tempfile import TemporaryDirectory
 
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules.host_install import CURRENT
-from flowctl.features.hosts.services import host_daemons, systemd_units
+from flowctl.features.hosts.services import app_users, host_daemons, systemd_units
 
 _UNIT = Path("/run/systemd/system/flowctl-upgrade-check.service")
+_RIGHTS = (
+    "AmbientCapabilities=",
+    "CapabilityBoundingSet=",
+    "SystemCallFilter=@chown",
+    "StateDirectoryMode=",
+    "CacheDirectoryMode=",
+)
 _OVERRIDES = """
 [Service]
 Type=oneshot
@@ -25,6 +32,7 @@ TimeoutStartSec=infinity
 KillMode=control-group
 RuntimeDirectory=
 ExecStartPre=
+{rights}
 ExecStartPost=
 ExecStop=
 ExecStopPost=
@@ -42,8 +50,13 @@ def run() -> tuple[bool, str]:
     earlier = (place / CURRENT).resolve()
     command = [sys.executable, "-P", "-m", "agentd.upgrade_check", str(earlier)]
     if host_daemons.by_systemd():
-        return _run_as_service(command)
+        has_passed, output = _run_as_service(command, is_first=not app_users.has_users(earlier))
+    else:
+        has_passed, output = _run_as_process(command, place)
+    return has_passed, app_users.keep_settings(output, Path(sys.prefix).resolve())
 
+
+def _run_as_process(command: list[str], place: Path) -> tuple[bool, str]:
     done = subprocess.run(
         command,
         env=os.environ | host_daemons.agent_variables(place),
@@ -57,19 +70,24 @@ def run() -> tuple[bool, str]:
     return done.returncode == 0, done.stdout
 
 
-def _run_as_service(command: list[str]) -> tuple[bool, str]:
+def _run_as_service(command: list[str], *, is_first: bool) -> tuple[bool, str]:
+    """Run the check; `is_first` if the apps of this host have no users of their own yet."""
     if not systemd_units.installed_command("agentd"):
         return True, ""
 
     # This includes the files with which an administrator has changed the unit.
     show = ["systemctl", "cat", systemd_units.unit_name("agentd")]
     unit = subprocess.run(show, capture_output=True, text=True, check=True).stdout
+    warnings = "".join(app_users.lost_access(unit)) if is_first else ""
+    systemd_units.reserve_users_of_apps()
 
     with TemporaryDirectory(dir="/run") as folder:
         output = Path(folder, "output")
         output.touch()
         _UNIT.touch(mode=0o600)  # those files may be private
-        _UNIT.write_text(unit + _OVERRIDES.format(command=shlex.join(command), output=output))
+        rights = _rights_of_agent() if is_first else ""
+        changes = _OVERRIDES.format(command=shlex.join(command), output=output, rights=rights)
+        _UNIT.write_text(unit + changes)
 
         try:
             systemd_units.run_as_root(["systemctl", "daemon-reload"])
@@ -80,4 +98,10 @@ def _run_as_service(command: list[str]) -> tuple[bool, str]:
             return False, output.read_text(errors="replace") or error.message
         finally:
             _UNIT.unlink(missing_ok=True)
-        return True, output.read_text(errors="replace")
+        return True, warnings + output.read_text(errors="replace")
+
+
+def _rights_of_agent() -> str:
+    """Return the lines with which the new unit lets the agent give apps their users."""
+    lines = systemd_units.find_file(systemd_units.unit_name("agentd")).read_text().splitlines()
+    return "\n".join(line for line in lines if line.startswith(_RIGHTS))

@@ -1,6 +1,6 @@
 """The accounts of hosts: each daemon of an installed host has one, with the rights of its role.
 
-Tasks can read the URLs of their host's daemons, so these must not be those of the owner of the
+Whoever breaks into a daemon can read its URLs, so these must not be those of the owner of the
 tables. Only a host stores the passwords of its accounts.
 """
 

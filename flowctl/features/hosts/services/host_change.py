@@ -106,7 +106,7 @@ def carry_out(control: Control, change: HostChange, report: Report) -> HostOutco
         if not change.is_first:
             _drop_unused_logins(control, shell, change)
 
-    _report_first_accounts(change, began, report)
+    _report_first_accounts(change, report)
     if change.is_first and began.command != str(host_launcher.SHARED):
         report(f"the command flowctl is {began.command} there")
     return host_install.outcome(change.host, _describe(change, began), began, agent)
@@ -135,8 +135,8 @@ def _drop_unused_logins(control: Control, shell: Shell, change: HostChange) -> N
     )
 
 
-def _report_first_accounts(change: HostChange, began: Resident, report: Report) -> None:
-    """Report whether tasks can still read the owner's URLs, when that changes."""
+def _report_first_accounts(change: HostChange, report: Report) -> None:
+    """Report whether the daemons still have the owner's URLs, when that changes."""
     before = change.facts.config
     if change.config.lacks_owner:
         if change.is_new_config:
@@ -148,11 +148,8 @@ def _report_first_accounts(change: HostChange, began: Resident, report: Report) 
     if not change.config.accounts or (before and before.accounts):
         return
 
-    if began.keeper != "systemd":
-        config = f"{change.facts.path}/{plans.CONFIG_FILE}"
-        report(f"warning: without services, tasks can read the owner's URLs in {config}")
-    elif before:
-        report("its daemons now have accounts; until now, tasks could read the owner's URLs")
+    if before:
+        report("its daemons now have accounts; until now, they used the owner's URLs")
         report("try: flowctl host passwd")
 
 
@@ -182,6 +179,7 @@ def _take_back(
     try:
         # A new connection, as the failure may be the loss of the other one.
         with host_access.connect(change.host, report) as shell:
+            host_install.prepare_return(shell, facts, change.release)
             host_install.copy_config(
                 shell, earlier, f"{facts.path}/{facts.release}/{plans.CONFIG_FILE}"
             )

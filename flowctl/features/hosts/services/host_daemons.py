@@ -34,15 +34,19 @@ from flowctl.base.system.users import is_root
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules import host_install
 from flowctl.features.hosts.rules.host_install import HostConfig
-from flowctl.features.hosts.services import systemd_units
+from flowctl.features.hosts.services import daemon_users, systemd_units
 from flowctl.features.hosts.services.host_logins import HostFiles, PasswordAnswer, PasswordRequest
-lazy from flowctl.features.hosts.services import host_launcher, host_logins
+lazy from flowctl.features.hosts.services import app_users, host_launcher, host_logins
 lazy from flowctl.services import waiting
 lazy from flowctl.services.daemons import local_daemons
 
-KEPT = tuple(Path(f"/var/{place}/flowctl") for place in ("lib", "cache", "log"))
+KEPT = tuple(
+    Path("/var", place, user)
+    for user in (daemon_users.OF_AGENT, *daemon_users.USERS.values())
+    for place in ("lib", "cache", "log")
+)
 """The directories that the daemons write to under systemd."""
-_SERVICE_PASSWORDS = KEPT[0] / "data" / "passwords.json"
+_SERVICE_PASSWORDS = daemon_users.AGENT_DATA / "passwords.json"
 _PROGRAMS = (*systemd_units.PROGRAMS, "api")
 _NOT_INSTALLED = "flowctl host has installed nothing here"
 _OWN_FILES = (
@@ -81,7 +85,7 @@ class InstalledDaemons(Struct, frozen=True, kw_only=True):
     with_own_files: tuple[str, ...] = ()
     """The daemons to which an administrator has given credential files."""
     has_services: bool = True
-    """Without services, tasks can read the order."""
+    """Without services, only Landlock keeps tasks from the order."""
 
     def required_config(self) -> HostConfig:
         """Return the configuration.
@@ -134,10 +138,7 @@ def activate(clock: Clock, *, adds_api: bool = False) -> Resident:
     # Write the configuration before the start, so that a failed start can be inspected and
     # repeated.
     begun.touch()
-    if before:
-        _pass_on_passwords(before, config, _files(config, place).passwords)
-    if by_systemd():
-        host_launcher.share_config(release / host_install.CONFIG_FILE)
+    _hand_on_files(before, config, release, is_renewed=renewed)
 
     (release / host_install.CONFIG_FILE).replace(place / host_install.CONFIG_FILE)
     _point(place / host_install.CURRENT, release)
@@ -159,6 +160,20 @@ def activate(clock: Clock, *, adds_api: bool = False) -> Resident:
     )
 
     return msgspec.structs.replace(look(), is_restarted=is_restarted, command=command)
+
+
+def _hand_on_files(
+    before: HostConfig | None, config: HostConfig, release: Path, *, is_renewed: bool
+) -> None:
+    """Prepare the files that workers, administrators and a new release read."""
+    place = release.parent
+    if before:
+        _pass_on_passwords(before, config, _files(config, place).passwords)
+    if by_systemd():
+        host_launcher.share_config(release / host_install.CONFIG_FILE)
+    if is_renewed:
+        file = systemd_units.CONFIG if by_systemd() else _settings(config, place).config
+        app_users.write_settings(release, file)
 
 
 def look() -> Resident:
@@ -234,7 +249,10 @@ def change_passwords(request: PasswordRequest) -> PasswordAnswer:
     config = _required_config(place)
     try:
         files = replace(_files(config, place), used_logins=_used_logins(config, place))
-        return host_logins.run(request, files)
+        answer = host_logins.run(request, files)
+        if by_systemd():
+            daemon_users.share_passwords()
+        return answer
     except OSError as error:
         raise Refused(f"cannot change {error.filename or place}: {error.strerror}") from error
 
@@ -263,7 +281,7 @@ def halt(clock: Clock) -> None:
         local_daemons.stop(paths, local_daemons.alive(paths), clock, force=True)
     for pid in _workers(place):
         kill_tree(pid, "agentd.worker")
-    _end_workers(place, clock)
+    end_workers(place, clock)
 
 
 def leave(clock: Clock, *, purge: bool) -> RemovableFiles:
@@ -280,13 +298,13 @@ def leave(clock: Clock, *, purge: bool) -> RemovableFiles:
             ours += [
                 credentials.account_file(program, name) for program in _PROGRAMS for name in SERVERS
             ]
-            ours += KEPT if purge else [_SERVICE_PASSWORDS]
+            ours += KEPT if purge else [folder / "data/passwords.json" for folder in KEPT[::3]]
     elif config:
         paths = _settings(config, place).paths
         local_daemons.stop(paths, local_daemons.alive(paths), clock)
         ours.append(paths.passwords)
 
-    _end_workers(place, clock)
+    end_workers(place, clock)
     if purge:
         ours.append(place / host_install.HOME)
 
@@ -363,6 +381,7 @@ def _start_units(config: HostConfig, programs: list[str], *, changed: bool) -> b
     for name, url in (("state", config.state), ("broker", config.broker)):
         write_atomically(STORE / f"flowctl.{name}", url.encode())
     _write_accounts(config)
+    daemon_users.share_passwords()
     systemd_units.update_backup_time()
     states = {unit.name: unit.active for unit in systemd_units.status()}
     # `enable --now` would only wait for a daemon that is starting with the earlier configuration.
@@ -470,8 +489,8 @@ def _prune_certificates(place: Path, configs: list[HostConfig | None]) -> None:
             copy.unlink()
 
 
-def _end_workers(place: Path, clock: Clock) -> None:
-    """End workers that are still running without their agent, after their running calls."""
+def end_workers(place: Path, clock: Clock) -> None:
+    """End the workers of an installation or a release, after their running calls."""
     for pid in _workers(place):
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGTERM)

@@ -46,6 +46,7 @@ That applies also if no scheduler has noticed.
 """
 _LOOK = 5.0
 """Seconds between two checks on the host that a starting agent still runs."""
+_RETURN = "flowctl.features.hosts.services.app_users"
 _CHECK_TIMEOUT = 6 * 3600.0
 """Seconds for the builds of all apps of a host; each has a shorter limit there."""
 _LOCAL = ("localhost", "127.", "::1", "0.0.0.0")
@@ -224,6 +225,15 @@ def check_apps(shell: Shell, facts: HostFacts, release: str) -> None:
         shell.report("building the environments of its apps")
         command = [f"{facts.path}/{release}/bin/flowctl", "resident", "check"]
         shell.run(command, timeout=_CHECK_TIMEOUT)
+
+
+def prepare_return(shell: Shell, facts: HostFacts, failed: str) -> None:
+    """Undo what keeps a host's earlier release from working, after a new one has `failed`."""
+    if failed != facts.release:
+        python = f"{facts.path}/{failed}/bin/python"
+        shell.run(
+            [python, "-P", "-m", _RETURN, f"{facts.path}/{facts.release}"], timeout=_CHECK_TIMEOUT
+        )
 
 
 def activate(

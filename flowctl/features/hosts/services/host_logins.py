@@ -67,7 +67,7 @@ class HostFiles:
     credentials: Path | None
     """The folder of the credential files, if the daemons run under systemd."""
     used_logins: frozenset[str] | None = None
-    """The logins of the daemons, if known. Tasks can read `passwords`, so it gets no others."""
+    """The logins of the daemons, if known. The agent can read `passwords`, which gets no others."""
 
     def is_used(self, url: str) -> bool:
         """Return whether a running process may have the login of a URL."""

@@ -27,6 +27,7 @@ from flowctl.features.hosts.services.host_install import HostOutcome, Report, Wh
 from flowctl.features.hosts.services.ssh import Shell
 from flowctl.features.hosts.services.worker_replacement import replace_workers
 from flowctl.model.cluster.fleet import Agent
+from flowctl.model.cluster.releases import is_older
 from flowctl.model.states import GONE, STARTED, AgentStatus, Desired
 from flowctl.services.control import Control
 lazy from flowctl.features.hosts.rules import host_install as plans
@@ -43,6 +44,13 @@ _HEALTHY = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
 _DATABASE = "database"
 _CLUSTER = "cluster"
 """These two replace the name of a host in reports."""
+_FIRST_WITH_SANDBOXES = "0.10.0"
+_ROTATION = (
+    "until now, tasks could read passwords, keys and secrets; after the last host, replace them:",
+    "try: flowctl host passwd --disconnect --out ~/new.env",
+    "try: flowctl secret new-key && flowctl host install @all && flowctl secret reencrypt",
+    "try: flowctl secret ls, and with a new value for each: flowctl secret set APP/NAME",
+)
 _OTHER_WORKERS = """
 import sys
 from flowctl.base.daemons.workers import running_workers
@@ -110,6 +118,7 @@ class Upgrade:
             ended(prepared_host.host.name)
 
         self._report_remaining()
+        self._report_rotation()
         return [self._outcomes[host.name] for host in hosts]
 
     def _record(self, outcome: HostOutcome) -> None:
@@ -196,6 +205,17 @@ class Upgrade:
             self._report(_CLUSTER, f"agents of another release that may return: {first_of(gone)}")
             self._report(_CLUSTER, f"try: upgrade them, or flowctl agent rm {gone[0]}")
 
+    def _report_rotation(self) -> None:
+        """Name the commands that replace what tasks without sandboxes could read."""
+        earlier = (
+            prepared.facts.release.partition("-")[0]
+            for name, prepared in self._prepared.items()
+            if self._outcomes[name].done == "upgraded"
+        )
+        if any(is_older(version, _FIRST_WITH_SANDBOXES) for version in earlier):
+            for line in _ROTATION:
+                self._report(_CLUSTER, line)
+
     def _prepare(self, host: HostAddress, version: int) -> HostOutcome:
         with connect(host, self._reporter(host)) as shell:
             facts = host_install.examine(shell, host)
@@ -249,6 +269,8 @@ class Upgrade:
             return replace(outcome, message=message)
         self._report(host.name, f"returning to {earlier}")
         try:
+            with connect(host, self._reporter(host)) as shell:
+                host_install.prepare_return(shell, prepared.facts, prepared.release)
             back = self._activate(prepared, earlier, frozenset())
         except FlowError as error:
             host_install.failure(host, error, self._report)

@@ -16,6 +16,7 @@ from flowctl.base.config import credentials, toml_source
 from flowctl.base.system.users import find_account, is_root
 from flowctl.errors import Denied, InvalidInput, Refused
 from flowctl.features.hosts.rules.automatic_backups import FORMER_TIME, TIME, TIMER
+from flowctl.features.hosts.services import daemon_users
 from flowctl.services.daemons.distribution import REINSTALL
 from flowctl.services.daemons.local_daemons import message_of
 lazy from flowctl.features.hosts.services import subordinate_ids
@@ -34,7 +35,7 @@ SHUTDOWN = "flowctl-shutdown.service"
 """The unit that all daemons share: at a shutdown, it keeps the servers until they have ended."""
 TARGET = Path("/etc/systemd/system")
 CONFIG = Path("/etc/flowctl/config.toml")
-USER = "flowctl"
+USER = daemon_users.OF_AGENT
 HIDDEN = (Path("/root"), Path("/home"), Path("/run/user"))
 """What ProtectHome= of the units hides from the daemons."""
 _FIRST_RELEASES = {"DelegateSubgroup": 254}
@@ -132,10 +133,21 @@ def _adapt_line(program: str, line: str, options: Sequence[str] | None, root: Pa
         return f"ExecStart={_program(Path(command).name)} {arguments}".rstrip()
     if key == "LoadCredential":
         name = value.partition(":")[0]
+        if name.endswith(credentials.SECRET_KEYS):
+            return f"{key}={name}:{daemon_users.keys_file(program, root)}"
         return f"{key}={name}:{credentials.file_for(program, name.partition('.')[2], root)}"
     if line == f"Environment={credentials.REQUIRED}=":
         return line + ",".join(configured_servers(program, root))
-    return line
+    return _with_user(program, line, root)
+
+
+def _with_user(program: str, line: str, root: Path) -> str:
+    """Return a line for a daemon that may have to share the user and the folders of the agent."""
+    own = daemon_users.USERS.get(program)
+    is_mode = line.startswith(("StateDirectoryMode=", "CacheDirectoryMode="))
+    if not own or not (own in line or is_mode) or daemon_users.user_of(program, root) == own:
+        return line
+    return line.replace(own, USER).replace("=0700", "=0711")
 
 
 def installed_command(program: str, root: Path = Path("/")) -> str:
@@ -223,6 +235,12 @@ def install(
 def _start(programs: Sequence[str], *, restarts: bool) -> None:
     """Start the units now and at every boot."""
     make_user()
+    for program in set(programs).intersection(daemon_users.USERS):
+        make_user(daemon_users.user_of(program, Path("/")))
+        daemon_users.prepare_files(program)
+    if "agentd" in programs:
+        reserve_users_of_apps()
+
     # systemd would give a new folder to the user of the daemons.
     if not CONFIG.parent.exists():
         CONFIG.parent.mkdir()
@@ -234,6 +252,12 @@ def _start(programs: Sequence[str], *, restarts: bool) -> None:
         _restart_agent()
     _systemctl("enable", "--quiet", *map(unit_name, programs))
     _start_with(["restart" if restarts else "start"], programs)
+
+
+def reserve_users_of_apps() -> None:
+    """Give the agent subordinate IDs: podman can run a container only as one of these users."""
+    with suppress(Refused, OSError):  # then the agent takes other numbers
+        subordinate_ids.allocate(USER, run_as_root)
 
 
 def _start_with(arguments: Sequence[str], programs: Sequence[str]) -> None:

@@ -59,10 +59,10 @@ def incomplete_hosts(hosts: Iterable[Host]) -> Iterator[Finding]:
 
 
 def exposed_owner(hosts: Iterable[Host]) -> Iterator[Finding]:
-    """Yield the hosts on which the code of a developer could become the owner of the tables."""
+    """Yield the hosts whose agent could become the owner of the tables."""
     for host in hosts:
         if OWNER in host.roles and not host.failure:
-            text = f"tasks on host {host.name} can read the owner's passwords, as can developers"
+            text = f"the agent of host {host.name} can read the owner's passwords"
             remedy = f"flowctl host install {host.name}, then flowctl host passwd"
             yield Finding("hosts", Severity.NOTICE, text, remedy)
 

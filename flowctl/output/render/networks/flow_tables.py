@@ -326,7 +326,6 @@ def processor_sheet(
         "requirements": ", ".join(spec.requirements),
         "env": ", ".join(spec.env),
         "labels": plain(spec.labels),
-        "run as": spec.run_as,
         "container": spec.container.image,
         "calls per executor": str(spec.calls_per_executor) if spec.calls_per_executor > 1 else "",
         "fork executors": "" if spec.fork_executors is None else str(spec.fork_executors).lower(),

@@ -10,7 +10,7 @@ import psutil
 import pytest
 from msgspec import structs
 
-from agentd.execution.fork_requests import allows_spare
+from agentd.execution.fork_requests import SpareKind, allows_spare
 from agentd.execution.identity import Identity
 from agentd.worker.assignment_watcher import DECLARE_AFTER, AssignmentWatcher
 from agentd.worker.executors import spare_executor
@@ -37,10 +37,10 @@ def identity(tmp_path: Path) -> Identity:
 @pytest.fixture
 def spare(identity: Identity) -> Iterator[psutil.Process]:
     before = set(psutil.Process().children())
-    spare_executor.start(sys.executable, identity.token)
+    spare_executor.start(SpareKind(sys.executable), identity.token)
     (started,) = set(psutil.Process().children()) - before
     yield started
-    assert spare_executor.take(ProcessOptions(sys.executable)) is None
+    assert spare_executor.take(ProcessOptions(sys.executable)) == (None, {})
 
 
 def test_the_spare_executor_serves_once_and_in_the_folder_of_its_worker(
@@ -84,7 +84,7 @@ def test_no_spare_executor_serves_a_processor_that_restricts_its_process() -> No
     spec = make_assignment().processor.spec
     assert allows_spare(spec)
     changes: dict[str, Any] = {
-        "env": {"A": "b"}, "run_as": "nobody", "memory": 1 << 30, "resources": Reservation(gpu=1),
+        "env": {"A": "b"}, "memory": 1 << 30, "resources": Reservation(gpu=1),
         "container": structs.replace(spec.container, image="python"),
     }  # fmt: skip
     for name, value in changes.items():

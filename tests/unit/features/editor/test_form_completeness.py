@@ -4,7 +4,6 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 import pytest
-from msgspec import structs
 
 from flowctl.features.editor.rules.form import Setting, fields, set_text, with_settings
 from flowctl.features.editor.rules.form_document import Path
@@ -102,7 +101,6 @@ processors:
     env: {MODE: 'a: b, {c}', TOKEN: {secret: token}}
     labels: {zone: 'on'}
     host: h1
-    run_as: prices
     memory: 512M
     resources: {memory: 1G, gpu: 1}
     track: errors
@@ -159,34 +157,6 @@ def test_a_network_is_typed_into_forms() -> None:
     for kind in ("processors", "plugs", "agents", "deployments"):
         assert getattr(made, kind) == getattr(WHOLE, kind)
     assert made == WHOLE
-
-
-def test_run_as_of_a_network_is_that_of_its_processors() -> None:
-    def field_text(spec: NetworkSpec) -> tuple[str, str]:
-        (field,) = (item for item in fields(spec, ()) if item.name == "run_as")
-        return field.text, field.default
-
-    def with_user(spec: NetworkSpec, user: str) -> NetworkSpec:
-        (field,) = (item for item in fields(spec, ()) if item.name == "run_as")
-        return with_settings(spec, [set_text(spec, (), field, user)])
-
-    def users(spec: NetworkSpec) -> list[str]:
-        return [processor.run_as for processor in spec.processors]
-
-    code = {"source": {"code": "def f(): ..."}, "sockets": {"f": "f"}}
-    gate = {"type": "gate", "sockets": {"in": {}}}
-    start = [Setting(("processors", "a"), code), Setting(("processors", "b"), code)]
-    spec = with_settings(EMPTY, [*start, Setting(("processors", "gate"), gate)])
-    assert field_text(spec) == ("", "")
-    spec = with_user(spec, "ana")
-    assert users(spec) == ["ana", "ana", ""]
-    assert field_text(spec)[0] == "ana"
-    spec = with_user(spec, "bo")
-    assert users(spec) == ["bo", "bo", ""]
-    own = structs.replace(spec.processors[0], run_as="eva")
-    spec = structs.replace(spec, processors=(own, *spec.processors[1:]))
-    assert field_text(spec) == ("", "bo, eva")
-    assert users(with_user(with_user(spec, "ana"), "")) == ["eva", "bo", ""]
 
 
 @pytest.mark.parametrize(

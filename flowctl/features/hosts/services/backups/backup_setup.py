@@ -139,9 +139,6 @@ class BackupSetup:
         self, place: BackupLocation | None, present: BackupRecord | None
     ) -> Iterator[tuple[str, str]]:
         """Yield a warning for each way in which tasks can get at backups."""
-        for name, surveyed in self._installation.surveyed.items():
-            if not surveyed.has_services:
-                yield name, "warning: its tasks can read backups that you keep there, and make some"
         # A host keeps the credentials of its bucket only while the place stays.
         is_new = place != automatic_backups.location_in(present)
         if place and place.bucket and is_new and not self._bucket_credentials:
