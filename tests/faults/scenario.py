@@ -32,6 +32,7 @@ class Site:
         self._stack, self._folder = stack, folder
         self._env = {key: value for key, value in os.environ.items() if "FLOWCTL_" not in key}
         self._env["FLOWCTL_HOME"] = str(folder / "home")
+        self._env["FLOWCTL_APP_USERS"] = f"*={os.geteuid()}"  # as in `Cluster`
         self._env["FLOWCTL_BALANCE_AFTER"] = "3600"  # a fault is to hit all work, on `a1`
         self._is_embedded = not state
         if state:

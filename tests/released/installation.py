@@ -42,6 +42,7 @@ class Installation:
             "TMPDIR": str(self._ledger.parent),
             "FLOWCTL_HOME": str(home),
             "FLOWCTL_NETWORK": NETWORK,
+            "FLOWCTL_APP_USERS": f"*={os.geteuid()}",  # as in `Cluster`
         }
         if state:
             self._env["FLOWCTL_STATE"] = state

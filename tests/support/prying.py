@@ -1,11 +1,13 @@
 """What a task, a build or a container of a preview tries on production; a file of the project.
 
-It uses only the standard library. `prying_shop.py` has the app.
+It uses only the standard library of Python 3.11. `prying_shop.py` has the app.
 """
 
 import os
 import subprocess
 from typing import Any
+
+_FAILURES = (OSError, subprocess.SubprocessError)
 
 
 def pry(targets: dict[str, Any]) -> list[str]:
@@ -24,7 +26,7 @@ def pry(targets: dict[str, Any]) -> list[str]:
 def _works(attempt: Any, *arguments: object) -> bool:
     try:
         attempt(*arguments)
-    except OSError, subprocess.SubprocessError:
+    except _FAILURES:
         return False
     return True
 

@@ -68,7 +68,8 @@ def hang() -> None:
 '''
 _BACKEND = """
 import json, prying
-open('tinypkg.py', 'w').write(f'FOUND = {{prying.pry(json.loads({targets!r}))}}')
+found = prying.pry(json.loads({targets!r}))
+open('tinypkg.py', 'w').write(f'FOUND = {{found}}')
 """
 PRODUCTION = "processors: {tasks: {env: {BANK_KEY: {secret: bank-key}}}}"
 """The recipe that gives production its secret."""
