@@ -3,12 +3,18 @@
 import resource
 from contextlib import ExitStack, suppress
 from functools import partial
+from itertools import batched
 from pathlib import Path
 
 import psutil
 
-from flowctl import Flow
-from flowctl.model.addresses import QueueName
+from flowctl.model.addresses import QueueName, live_queue
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import new_id
+from flowctl.model.states import CallStatus
 from tests.bench.cluster import REAL_TIME, Cluster
 from tests.bench.figures import Notes
 from tests.bench.idle import family
@@ -16,13 +22,10 @@ from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support import stores
 from tests.support.cluster import until
 
 FEW, SOME, MANY = 20, 400, 20_000
-GIVING_UP = {
-    "errors rm --all": ("errors", "rm", "--all", "-y"),
-    "cancel --tag": ("cancel", "--tag", "batch=1", "-y"),
-}
 RETRIES = ("errors retry ID", "errors retry --tag")
 METHOD = ("The figures are seconds of CPU time of the command and of both servers, with running daemons.",)  # fmt: skip
 DEAD = QueueName("storm.bank.pay.dead")
@@ -59,13 +62,26 @@ def of_pair(home: Path, name: str) -> dict[str, float]:
         storm = _Storm(cluster, list(map(_pid_of, servers)))
         figures: dict[str, float] = {}
         for count in (FEW, SOME, MANY):
-            for index, (label, command) in enumerate(GIVING_UP.items()):
-                storm.fail(count)
-                if count != SOME and not index:
-                    figures |= storm.retry_one(count)
-                figures[f"{label}, {count:,} failures"] = storm.seconds(*command)
-                assert storm.letters() == 0
+            storm.fail(count)
+            if count != SOME:
+                figures |= storm.retry_one(count)
+            figures[f"errors rm --all, {count:,} failures"] = storm.give_up("errors", "rm", "--all")
+
+            storm.fail(count)
+            tag = f"batch={count}"  # a cancellation also applies to runs that are recorded later
+            figures[f"cancel --tag, {count:,} failures"] = storm.give_up("cancel", "--tag", tag)
         return figures
+
+
+def _failure(id_: str) -> Finished:
+    failure = Failure(type="ConnectionError", message="the bank is down", traceback="in pay\n" * 40)
+    commit = stores.finished_commit(
+        id_, network="storm", socket="bank.pay", status=CallStatus.FAILED, failure=failure, run_id=id_
+    )  # fmt: skip
+    commit.given = keep(Value(b"1"))
+    reason = f"{failure.type}: {failure.message}"
+    commit.outgoing = (stores.outgoing(id_, DEAD, run_id=id_, reason=reason, origin=live_queue(DEAD)),)  # fmt: skip
+    return commit
 
 
 def _pid_of(server: PostgresServer | RabbitServer) -> int:
@@ -83,17 +99,23 @@ class _Storm:
         self._single_id = ""
 
     def fail(self, count: int) -> None:
-        """Let so many calls with a common tag fail; one also has a tag of its own."""
-        settings = self._cluster.settings
-        with Flow("storm", state=settings.state, broker=settings.broker) as flow:
-            flow.bank.pay.options(tags={"batch": 1}).send_many(range(count - 1))
-            single = flow.bank.pay.options(tags={"batch": 1, "order": count}).send(0)
-        self._single_id = single.id
-        self._await_letters(count)
+        """Commit so many failures as a worker does, with a common tag; each also has its own."""
+        with self._cluster.control() as control:
+            for orders in batched(range(count), 1000, strict=False):
+                ids = [new_id() for _ in orders]
+                control.store.traffic.recorder.commit(list(map(_failure, ids)))
+                rows = [
+                    (id_, name, value, "", "storm", "bank.pay", id_)
+                    for id_, order in zip(ids, orders, strict=True)
+                    for name, value in (("batch", str(count)), ("order", str(order)))
+                ]
+                control.store.tags.add(rows, control.clock.now())
+                self._single_id = ids[0]
+        assert self.letters() == count
 
     def retry_one(self, count: int) -> dict[str, float]:
         """Return the best of three times of each retry; the call fails again."""
-        selections = [self._single_id], ["--tag", f"order={count}"]
+        selections = [self._single_id], ["--tag", f"order={count - 1}"]
         figures = {}
         for label, selection in zip(RETRIES, selections, strict=True):
             times = []
@@ -102,6 +124,12 @@ class _Storm:
                 self._await_letters(count)
             figures[f"{label}, among {count:,}"] = min(times)
         return figures
+
+    def give_up(self, *command: str) -> float:
+        """Return the time of a command that leaves no dead letter."""
+        seconds = self.seconds(*command, "-y")
+        assert self.letters() == 0
+        return seconds
 
     def seconds(self, *command: str) -> float:
         """Run a command, and return the CPU time that it and the servers have used."""
@@ -115,7 +143,7 @@ class _Storm:
             return control.store.traffic.parked.counts([DEAD]).get(DEAD, 0)
 
     def _await_letters(self, count: int) -> None:
-        until(lambda: self.letters() == count, "all calls have failed", timeout=600, pause=1.0)
+        until(lambda: self.letters() == count, "all calls have failed", timeout=120, pause=0.5)
 
     def _cpu_time(self) -> float:
         # With the times of ended children: the command, and its connection in Postgres.
