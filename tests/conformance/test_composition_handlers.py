@@ -259,7 +259,7 @@ def test_a_replayed_handler_finishes_when_it_passes_on_its_failure(
     BROKEN.clear()
     repeat = replays.replay(flow._control, calls_at(handle, "undo")[0].id)
     flow.resume()
-    assert (RAN[2:], repeat.notes) == (["undo a: ValueError"], [])
+    assert (RAN[2:], repeat.is_retry) == (["undo a: ValueError"], False)
     assert (status(store, repeat), status(store, handle)) == (RunStatus.DONE, RunStatus.FAILED)
 
 

@@ -11,6 +11,7 @@ from flowctl.errors import Denied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.repeats import Repeat
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Role
 from flowctl.model.networks.flow import NetworkSpec
@@ -28,7 +29,6 @@ from flowctl.services.networks import (
 )
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.repairs import replay_plans, replay_sending
-from flowctl.services.repairs.repeating import Repeat
 from flowctl.state.store import Store, open_store
 from tests.conformance.test_state_embedded_networks import billing, user
 from tests.conformance.test_state_released import RELEASED

@@ -16,12 +16,12 @@ from flowctl.client.values import payload
 from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import SendOptions
+from flowctl.model.calls.repeats import Repeat
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, run_summaries
 from flowctl.services.networks import sockets
 from flowctl.services.records import send_warnings
 from flowctl.services.repairs import failed_calls
-from flowctl.services.repairs.repeating import Repeat
 from tests.simulation import programs, values
 from tests.simulation.combined_grammar import draw_combined
 from tests.simulation.compositions import Failed

@@ -71,8 +71,8 @@ class Sequels:
         if differing := (found - expected.ledger) + (expected.ledger - found):
             yield Violation("a replay has other calls", listed(differing))
         is_new = repeat.run_id != run and calls.find(control, repeat.id).replays == run
-        if not (is_new and self._is_done(repeat.run_id)) or repeat.notes:
-            yield Violation("a replay is no whole run", str(repeat.notes))
+        if not (is_new and self._is_done(repeat.run_id)):
+            yield Violation("a replay is no whole run", repeat.old.socket)
         if set(tags.of_run(control, repeat.run_id)) != set(tags.of_run(control, run)):
             yield Violation("a replay has other tags", send.target)
 

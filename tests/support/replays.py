@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
+from flowctl.model.calls.repeats import Repeat
 from flowctl.services.control import Control
 from flowctl.services.repairs import plans
-from flowctl.services.repairs.repeating import Repeat
 from flowctl.services.repairs.replaying import Replay
 
 

@@ -49,6 +49,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.repeats import Repeat
 from flowctl.model.cuts import bounded
 from flowctl.output.presenters import empty_listing, kinds, wording
 from flowctl.output.presenters.selection import Selection
@@ -62,7 +63,6 @@ from flowctl.services.control import Control
 from flowctl.services.editing.editor import edit_text as in_editor
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.repairs.failed_calls import Choice
-from flowctl.services.repairs.repeating import Repeat
 from flowctl.services.values.edited_inputs import with_marks
 lazy from flowctl.base.text import texts
 lazy from flowctl.cli.frame.repairs import with_progress
@@ -583,7 +583,5 @@ def _show_repeats(session: Session, control: Control, repeats: Sequence[Repeat],
     show_items("repeats", items, session.flags)
     if not is_for_programs(session.flags) or session.flags.output is OutputFormat.NAME:
         print_message(session.flags, f"{plural(len(repeats), 'call')} {verb}")
-    for note in dict.fromkeys(note for repeat in repeats for note in repeat.notes):
-        print_message(session.flags, note)
     socket_addresses = repeating.by_socket(control, [repeat.old for repeat in repeats])
     report_unserved(session, control, sorted(queue_of(*address) for address in socket_addresses))

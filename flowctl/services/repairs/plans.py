@@ -12,9 +12,11 @@ from typing import NamedTuple, Protocol
 from flowctl.errors import Refused
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.repeats import Repeat
 from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.services.control import Control
-from flowctl.services.repairs.repeating import Repeat
+from flowctl.state.calls.restarted_keys import RestartPlan
 
 Progress = Callable[[int, int], None]
 """Receives the number of calls that are done, and that of all."""
@@ -48,6 +50,8 @@ class RepairPlan:
     """Says that more calls match than one repair takes."""
     effects: ReplayPlan | None = None
     """For a replay, what has followed from the selected calls."""
+    keys: RestartPlan = field(default_factory=RestartPlan)
+    """For a restart, the calls that its keys get."""
 
     @property
     def warning(self) -> str:
@@ -79,11 +83,8 @@ class Repaired:
     repeats: Sequence[Repeat] = ()
     queues: Counter[QueueName] = field(default_factory=Counter)
     """For a retry, the number of calls that each queue receives."""
-
-    @property
-    def notes(self) -> list[str]:
-        """What the user may not expect."""
-        return list(dict.fromkeys(note for repeat in self.repeats for note in repeat.notes))
+    stored: Sequence[Outgoing] = ()
+    """For a restart, the messages that its send is to publish."""
 
 
 class Repair(Protocol):
@@ -92,7 +93,7 @@ class Repair(Protocol):
     def prepare(self, control: Control, planned: RepairPlan) -> None:
         """Fill a plan, and change nothing; a `Refused` that this raises becomes its refusal."""
 
-    def apply(self, control: Control, planned: RepairPlan, progress: Progress) -> Repaired:
+    def apply(self, control: Control, planned: RepairPlan, progress: Progress, /) -> Repaired:
         """Make the changes of an accepted plan."""
 
 

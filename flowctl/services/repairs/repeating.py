@@ -1,16 +1,16 @@
 """Builds and sends the message that repeats a recorded call, for a replay or a retry."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 
-from msgspec import Struct, structs
+from msgspec import structs
 
 from flowctl.base.text.approval_links import has_hidden_link
 from flowctl.errors import (
+    Denied,
     Refused,
 )
 from flowctl.model.addresses import (
-    NO_QUEUE,
-    QueueName,
     SocketName,
     has_socket,
 )
@@ -24,10 +24,11 @@ from flowctl.model.calls.messages import (
     SendOptions,
 )
 from flowctl.model.calls.pointers import Pointer
+from flowctl.model.calls.repeats import Repeat
 from flowctl.model.calls.replay_plans import repeat_id
 from flowctl.model.calls.tickets import late_ticket
 from flowctl.model.calls.values import Value
-from flowctl.model.ids import CallId, RunId, derived_id, new_id
+from flowctl.model.ids import CallId, derived_id, new_id
 from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import TERMINAL, CallStatus
@@ -35,36 +36,11 @@ from flowctl.services.control import Control
 lazy from flowctl.services.calls import publishing
 lazy from flowctl.services.networks import renamed_queues
 lazy from flowctl.services.queues import queues
+lazy from flowctl.services.records import call_pages
 lazy from flowctl.services.repairs import replaced_inputs
 
 _GIVE_INPUT = "give it with --input"
-_HIDDEN_LINK_WARNING = (
-    "warning: records lack the links of approvals, so a repeated call got one that does not work; "
-    "decide with `flowctl approve`, or in the cockpit"
-)
-
-
-class Repeat(Struct, frozen=True, kw_only=True):
-    """A replayed or retried call."""
-
-    old: Call
-    id: CallId
-    """The new call; the old one itself if its dead letter was sent back."""
-    run_id: RunId
-    queue: QueueName = NO_QUEUE
-    """For a retry, the queue that receives the call."""
-    has_hidden_link: bool = False
-    """Whether its input, from the record, lacks the secret part of the link of an approval."""
-
-    @property
-    def is_retry(self) -> bool:
-        """Whether it continues the run of the old call."""
-        return self.run_id == self.old.run_id
-
-    @property
-    def notes(self) -> list[str]:
-        """What the user may not expect."""
-        return [_HIDDEN_LINK_WARNING] if self.has_hidden_link else []
+_INPUTS_PER_READ = 500
 
 
 def read_input(control: Control, call: Call, remedy: str = _GIVE_INPUT) -> Value:
@@ -94,10 +70,21 @@ def hidden_input(call: Call, remedy: str = _GIVE_INPUT) -> Refused:
     return Refused(f"the input of {call.id} is hidden, so it is not on record", remedy=remedy)
 
 
+def with_hidden_links(control: Control, calls: Sequence[Call]) -> set[str]:
+    """Return the calls whose recorded inputs lack the secret part of the link of an approval."""
+    ids: set[str] = set()
+    with suppress(Denied):  # such an account cannot repeat a call from its record either
+        for batch in call_pages.by_input_size(control, calls, _INPUTS_PER_READ):
+            inputs = control.store.traffic.calls.inputs([call.id for call in batch])
+            ids.update(
+                id_ for id_, value in inputs.items() if value and has_hidden_link(value.body)
+            )
+    return ids
+
+
 def repeat_of(old: Call, message: Message) -> Repeat:
-    """Return the repeat of a call by a message with its recorded input."""
-    is_hidden = has_hidden_link(message.body)
-    return Repeat(old=old, id=message.id, run_id=message.run_id, has_hidden_link=is_hidden)
+    """Return the repeat of a call by a message."""
+    return Repeat(old=old, id=message.id, run_id=message.run_id)
 
 
 def is_canvas_pattern(call: Call) -> bool:
@@ -158,7 +145,15 @@ def input_of(control: Control, old: Call, edited: Payload | None, command: str) 
     """Return the input with which a command repeats a call: `edited`, or else the recorded one."""
     if edited:
         return Value(edited.body, replaced_inputs.content_type(control, old, edited))
-    return read_input(control, old, f"flowctl {command} {old.id[:12]} --input JSON")
+
+    remedy = f"flowctl {command} {old.id[:12]} --input JSON"
+    recorded = read_input(control, old, remedy)
+    if has_hidden_link(recorded.body):
+        raise Refused(
+            f"the input of {old.id} has the link of an approval, which is not on record",
+            remedy=f"decide with `flowctl approve`, or give another input: {remedy}",
+        )
+    return recorded
 
 
 def checked(control: Control, socket: Socket, messages: Sequence[Message]) -> list[Outgoing]:

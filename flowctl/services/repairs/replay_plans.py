@@ -35,6 +35,7 @@ lazy from flowctl.services.repairs import (
     earlier_replays,
     handled_failures,
     repeat_events,
+    repeating,
     reported_failures,
     retry_checks,
 )
@@ -226,6 +227,9 @@ def _unrepeatable(
 def _without_input(control: Control, calls: Sequence[Call]) -> list[Call]:
     """Return the calls whose input is neither recorded nor in a dead letter."""
     missing_ids = control.store.traffic.calls.without_input([call.id for call in calls])
+    if any(socket.spec.link for socket in control.store.flows.sockets()):  # else no input is read
+        missing_ids |= repeating.with_hidden_links(control, calls)
+
     failed = [call for call in calls if call.id in missing_ids and call.status is CallStatus.FAILED]
     missing_ids -= control.store.traffic.parked.letter_queues(call.id for call in failed).keys()
     return [call for call in calls if call.id in missing_ids]

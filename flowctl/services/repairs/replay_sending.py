@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from flowctl.base.text.formatting import plural
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import NOT_DUE, Message, Payload
+from flowctl.model.calls.repeats import Repeat
 from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.cluster.access import Right
@@ -17,7 +18,6 @@ from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from flowctl.services.repairs.plans import Progress, ignore_progress
-from flowctl.services.repairs.repeating import Repeat
 lazy from flowctl.services.calls import cancellations, schedules
 lazy from flowctl.services.records import call_changes, call_descent, call_pages
 lazy from flowctl.services.repairs import (

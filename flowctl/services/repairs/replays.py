@@ -17,6 +17,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Canvas, Composed, node_id
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.calls.pointers import read_pointer
+from flowctl.model.calls.repeats import Repeat
 from flowctl.model.calls.replay_plans import JoinValue
 from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.values import NULL, Value
@@ -25,7 +26,6 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import TERMINAL
 from flowctl.services.control import Control
-from flowctl.services.repairs.repeating import Repeat
 from flowctl.services.repairs.reported_failures import Advice
 lazy from flowctl.services.calls import canvases, schedules
 lazy from flowctl.services.networks import renamed_queues

@@ -1,10 +1,12 @@
 """Sends with `restart_failed`: after all checks, the keys of failed work get new calls.
 
 `state/calls/restarted_keys.py` has the rules. Its transaction also stores the new messages, so a
-restart is accepted even if its queue is full.
+restart is accepted even if its queue is full. A composition is restarted by the transaction that
+launches it, after the same `plan`.
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from msgspec import structs
 
@@ -15,6 +17,8 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
 from flowctl.services.control import Control
 from flowctl.services.outages import committing, needing_database
+from flowctl.services.repairs import plans
+from flowctl.services.repairs.plans import Progress, Repaired, RepairPlan
 from flowctl.state.calls.restarted_keys import RestartPlan
 lazy from flowctl.services.calls import publishing
 lazy from flowctl.services.records import send_warnings, tags
@@ -44,6 +48,48 @@ def plan(control: Control, ids: Sequence[CallId]) -> RestartPlan:
         return planned
 
 
+@dataclass(frozen=True)
+class Restart:
+    """Replaces the failed work under the keys of some messages by these messages."""
+
+    socket: Socket
+    messages: Sequence[Message]
+    delay: float
+
+    def prepare(self, control: Control, planned: RepairPlan) -> None:
+        """Find the calls to replace; the warnings name those that cannot start again."""
+        planned.keys = plan(control, [message.id for message in self.messages])
+        planned.warnings = list(planned.keys.warnings)
+        if replaced := list(planned.keys.successors):
+            with needing_database(control, _SUBJECT):
+                planned.calls = control.store.traffic.calls.find(replaced)
+
+    def apply(self, control: Control, planned: RepairPlan, _progress: Progress) -> Repaired:
+        """Settle the failures, and store the new messages."""
+        keys = planned.keys
+        new = [_with_new_id(old, keys) for old in self.messages if old.id in keys.successors]
+        if not new:
+            return Repaired(0)
+
+        socket = self.socket
+        publishing.check(control, socket, new)
+        try:
+            with (
+                needing_database(control, _SUBJECT),
+                tags.recording(control, socket, new, self.delay, None) as tagged,
+                committing([message.id for message in new]),
+            ):
+                outgoing = [
+                    Outgoing(queue=socket.queue, message=m, delay=self.delay) for m in tagged
+                ]
+                successors = control.store.traffic.successors
+                stored = successors.send_restarts(socket.network, keys, outgoing)
+        except FlowError as error:
+            error.note_send([_with_new_id(message, keys).id for message in self.messages])
+            raise
+        return Repaired(len(stored), stored=stored)
+
+
 def restart(
     control: Control, socket: Socket, prepared: Sequence[Message], delay: float
 ) -> tuple[list[Message], list[Outgoing]]:
@@ -52,29 +98,12 @@ def restart(
     Raises:
         Refused: another repair came first.
     """
-    planned = plan(control, [message.id for message in prepared])
-    messages = [_with_new_id(message, planned) for message in prepared]
-    new = [message for message, old in zip(messages, prepared, strict=True) if message.id != old.id]
-    stored: list[Outgoing] = []
-
-    if new:
-        publishing.check(control, socket, new)
-        try:
-            with (
-                needing_database(control, _SUBJECT),
-                tags.recording(control, socket, new, delay, None) as tagged,
-                committing([message.id for message in new]),
-            ):
-                outgoing = [Outgoing(queue=socket.queue, message=m, delay=delay) for m in tagged]
-                successors = control.store.traffic.successors
-                stored = successors.send_restarts(socket.network, planned, outgoing)
-        except FlowError as error:
-            error.note_send([message.id for message in messages])
-            raise
+    planned = plans.plan(control, Restart(socket, prepared, delay))
+    repaired = plans.carry_out(control, planned)
 
     for warning in planned.warnings:
         send_warnings.warn(warning)
-    return messages, stored
+    return [_with_new_id(message, planned.keys) for message in prepared], list(repaired.stored)
 
 
 def _with_new_id(message: Message, planned: RestartPlan) -> Message:

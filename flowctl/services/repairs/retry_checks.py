@@ -82,8 +82,7 @@ def refuse_retry(control: Control, call: Call, *, has_no_letter: bool = False) -
         _, without_letter = _by_missing_letter(control, causes, {cause.id for cause in causes})
     refuse_needing_letter(control, without_letter)
 
-    unrecorded = control.store.traffic.calls.without_input([cause.id for cause in without_letter])
-    for call_id in sorted(unrecorded):
+    for call_id in sorted(_without_usable_input(control, without_letter)):
         raise Refused(
             f"the input of {call_id} is not on record",
             remedy=f"flowctl errors retry {call_id[:12]} --input JSON continues its run",
@@ -238,8 +237,14 @@ def by_removed_socket(control: Control, calls: Sequence[Call]) -> tuple[list[Cal
 
 def _by_missing_input(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
     """Split calls into those that can be retried and those with no input record or dead letter."""
+    _, without_letter = _by_missing_letter(control, calls, {call.id for call in calls})
+    missing = _without_usable_input(control, without_letter)
+    return _split(calls, lambda call: call.id in missing)
+
+
+def _without_usable_input(control: Control, calls: Sequence[Call]) -> set[str]:
     missing = control.store.traffic.calls.without_input([call.id for call in calls])
-    return _by_missing_letter(control, calls, missing)
+    return missing | repeating.with_hidden_links(control, calls)
 
 
 def _by_missing_letter(

@@ -11,10 +11,10 @@ from flowctl.errors import Refused
 from flowctl.model.addresses import NO_QUEUE, QueueName, is_dead, network_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.repeats import Repeat
 from flowctl.model.cluster.access import Right
 from flowctl.services.control import Control
 from flowctl.services.repairs.plans import Progress, Repaired, RepairPlan
-from flowctl.services.repairs.repeating import Repeat
 from flowctl.services.repairs.selections import Selection
 lazy from flowctl.services import change_log
 lazy from flowctl.services.queues import dead_letters, queues

@@ -16,17 +16,16 @@ from flowctl.base.text.formatting import plural
 from flowctl.model.addresses import NO_QUEUE, QueueName
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.repeats import Repeat
 from flowctl.model.cluster.access import Right
 from flowctl.services.control import Control
 from flowctl.services.repairs.plans import Progress, ignore_progress
-from flowctl.services.repairs.repeating import Repeat
 from flowctl.state.calls.retried_calls import Resend
 lazy from flowctl.services.networks import renamed_queues
 lazy from flowctl.services.queues import storages
 lazy from flowctl.services.records import call_changes, call_pages
 lazy from flowctl.services.repairs import (
     earlier_replays,
-    repeating,
     replaced_inputs,
     retry_checks,
     retry_messages,
@@ -131,10 +130,9 @@ def _batches(control: Control, calls: Sequence[Call]) -> Iterator[list[Call]]:
 
 
 def _repeat_of(resend: Resend) -> Repeat:
-    call, outgoing = resend.call, resend.outgoing
-    if resend.is_letter:
-        return Repeat(old=call, id=call.id, run_id=call.run_id, queue=outgoing.queue)
-    return structs.replace(repeating.repeat_of(call, outgoing.message), queue=outgoing.queue)
+    outgoing = resend.outgoing
+    run_id = resend.call.run_id
+    return Repeat(old=resend.call, id=outgoing.message.id, run_id=run_id, queue=outgoing.queue)
 
 
 def _record_retries(

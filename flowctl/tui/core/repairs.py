@@ -33,10 +33,10 @@ def preview(
 
 
 def run(control: Control, repair: Repair) -> tuple[Repaired, list[str]]:
-    """Make a repair that the user has confirmed; return what it did, and the notes about that."""
+    """Make a repair that the user has confirmed; return what it did, and the notes of its plan."""
     planned = plan(control, repair)
     repaired = carry_out(control, planned, is_confirmed=True)
-    return repaired, [*planned.notes, *repaired.notes]
+    return repaired, planned.notes
 
 
 def report(control: Control, repair: Repair, subject: str, noun: str, verb: str) -> str:

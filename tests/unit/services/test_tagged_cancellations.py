@@ -8,10 +8,12 @@ from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.joining import JOINED_BY
 from flowctl.model.calls.messages import PURGED, Failure, Payload
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import Tag
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import RunId, alone, new_id
 from flowctl.model.states import CallStatus
 from flowctl.planning.descent import OF_TAGS, Descent, Wiring
@@ -20,6 +22,7 @@ from flowctl.services.control import Control
 from flowctl.services.repairs import removed_failures, replays, retrying
 from flowctl.services.repairs.giving_up import GiveUp
 from flowctl.services.repairs.plans import carry_out, plan
+from flowctl.services.repairs.retry_plans import Retry
 from flowctl.services.repairs.selections import Listed
 from flowctl.services.runs import found_runs, tagged_cancellations
 from flowctl.services.runs.run_progress import RunProgress
@@ -236,12 +239,20 @@ def test_the_key_of_a_removed_failure_can_be_used_again_and_again(me: Control) -
         removed_failures.remove(me, [fail(me, run, call)])
 
 
-def test_a_retry_with_a_hidden_link_is_warned_of(me: Control) -> None:
-    run, ids = nightly(me, reminder(0), reminder(0))
-    (plain,) = retrying.retry(me, [fail(me, run, ids[0])], Payload(b'"/approve"'))
-    (hidden,) = retrying.retry(me, [fail(me, run, ids[1])], Payload(b'"/approve/fca_***"'))
-    assert plain.notes == []
-    assert "got one that does not work" in hidden.notes[0]
+def test_a_call_is_not_repeated_with_a_link_that_its_record_lacks(me: Control) -> None:
+    commits = []
+    for id_, body in (("a" * 32, b'"/approve"'), ("b" * 32, b'"/approve/fca_***"')):
+        commit = stores.finished_commit(id_, run_id=id_, status=CallStatus.FAILED)
+        commit.given = keep(Value(body))
+        commits.append(commit)
+    me.store.traffic.recorder.commit(commits)
+    plain, hidden = (me.store.traffic.calls.get(commit.call.id) for commit in commits)
+
+    planned = plan(me, Retry(Listed([plain, hidden], CallFilter())))
+    assert (planned.calls, planned.skipped[0].calls) == ([plain], [hidden])
+    with pytest.raises(Refused, match="link of an approval, which is not on record"):
+        retrying.retry(me, [hidden], named=True)
+    assert retrying.retry(me, [hidden], Payload(b'"/approve"'), named=True)
 
 
 def test_a_key_is_free_once_the_failed_retry_of_its_call_is_removed(me: Control) -> None:
