@@ -6,10 +6,12 @@ import math
 import random
 import sys
 import tempfile
+from collections.abc import Sequence
+from functools import partial
 from itertools import product
 from pathlib import Path
 
-from tests.chaos import nodes
+from tests.chaos import nodes, recoveries
 from tests.chaos.awaited import CALLS
 from tests.chaos.canvases import CANVASES
 from tests.chaos.ingest import INGEST
@@ -39,7 +41,7 @@ def main() -> int:
     parser.add_argument("--count", type=int, help="instead of seconds: until so many were accepted")
     parser.add_argument("--seed", type=int, default=random.randrange(10_000))
     parser.add_argument(
-        "--mode", choices=[*MODES, "nodes"], help="default: messages, then partitions"
+        "--mode", choices=[*MODES, "nodes", "recoveries"], help="default: messages, then partitions"
     )
     parser.add_argument("--rate", type=float, help="messages, canvases or pairs a second")
     parser.add_argument("--pause", type=float, default=2.0, help="seconds between kills")
@@ -53,6 +55,9 @@ def main() -> int:
         with tempfile.TemporaryDirectory() as home:
             nodes.run(Path(home), seed=options.seed, count=count, rate=rate, python=python)
         return 0
+
+    if options.mode == "recoveries":
+        return _recoveries(options.pair or PAIRS, options.seconds, options.seed)
 
     bad = False
     seconds = options.seconds if options.count is None else math.inf
@@ -72,6 +77,18 @@ def main() -> int:
                           "doubled": len(verdict.doubled), "wrong": len(verdict.wrong), "again": verdict.again}))  # fmt: skip
         bad |= bool(verdict.lost or verdict.doubled or verdict.wrong)
     return int(bad)
+
+
+def _recoveries(pairs: Sequence[str], seconds: float, seed: int) -> int:
+    has_problems = False
+    for name in pairs:
+        print(f"recoveries, {name}: {seconds:.0f} s, seed {seed}", flush=True)
+        with tempfile.TemporaryDirectory() as home:
+            log = partial(print, " ", flush=True)
+            report = recoveries.run(name, Path(home), seed=seed, seconds=seconds, log=log)
+        print(*report.lines(), sep="\n", flush=True)
+        has_problems |= bool(report.problems)
+    return int(has_problems)
 
 
 if __name__ == "__main__":

@@ -23,7 +23,7 @@ def pair(
         outages: Outages = []
         urls: dict[str, str] = {}
         if name == "servers":
-            rabbit, postgres = servers or stack.enter_context(_servers())
+            rabbit, postgres = servers or stack.enter_context(started_servers())
             urls = {"broker": rabbit.url, "state": postgres.migrated_database()}
             outages = [broker_killed(rabbit), database_killed(postgres)]
         cluster = Cluster(home, agents=2, slots=6, schedulers=2, **urls)
@@ -32,7 +32,8 @@ def pair(
 
 
 @contextmanager
-def _servers() -> Iterator[Servers]:
+def started_servers() -> Iterator[Servers]:
+    """Start a RabbitMQ and a Postgres, and close both at the end."""
     rabbit, postgres = RabbitServer(), PostgresServer()
     try:
         rabbit.start()
