@@ -59,7 +59,7 @@ def crash() -> None:
     os.kill(os.getppid(), 9)  # as the kernel does for lack of memory
     time.sleep(60)
 """
-_MISSING_MODULE = "if not os.getenv('ON_LAPTOP'): __import__('only_on_the_laptop')"
+_MISSING_MODULE = "if not __file__.endswith('laptop/shop.py'): __import__('only_on_the_laptop')"
 _CHECK = """
 @app.task
 def check(n: int) -> int:
@@ -98,7 +98,7 @@ class Shop:
         self.outage = cluster.home / "outage"
         """While this file exists, `on_start` fails."""
         self.files = Release()
-        self._folder = cluster.home / "project"
+        self._folder = cluster.home / "laptop"
         self._ledger = cluster.home / "ledger"
         self._releases = 0
         self._folder.mkdir()
@@ -125,9 +125,8 @@ class Shop:
         )
         (self._folder / "shop.py").write_text(source + _CHECK * self.files.has_check)
 
-        env = self.cluster.env | {"ON_LAPTOP": "1"}
         with chdir(self._folder):
-            done = self.cluster.invoke("apply", "shop:app", "-y", *options, env=env)
+            done = self.cluster.invoke("apply", "shop:app", "-y", *options)
         assert done.returncode == 0, done.stderr
         return self.files
 

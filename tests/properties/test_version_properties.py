@@ -9,8 +9,9 @@ from hypothesis import strategies as st
 
 from flowctl.errors import FlowError, NotFound
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.changes.diff import objects_of
 from flowctl.services.control import Control
-from flowctl.services.networks import restoring, undo, versions
+from flowctl.services.networks import restoring, rollbacks, undo, versions
 from tests.properties.test_undo_properties import ACTS, Act, base, begin, do, me
 
 __all__ = ["base"]  # a fixture
@@ -52,5 +53,19 @@ def test_versions_match_past_states(base: Control, acts: Sequence[Act], chosen: 
     assert [of(base, number) for number in range(len(seen))] == seen
     number = chosen % len(seen)
     if seen[number] is not None:
+        later = rollbacks.changes_after(base, "shop", number)
+        before = objects_of(present(base))
         restoring.restore(me(base), f"shop@{number}")
-        assert present(base) == seen[number]
+        if len({rollbacks.is_release(base, entry) for entry in later}) < 2:
+            assert present(base) == seen[number]
+        else:
+            check_fields(objects_of(present(base)), objects_of(seen[number]), before)
+
+
+def check_fields(restored: dict, version: dict, before: dict) -> None:
+    """Check that each field has the value of the version, or has kept that of an operator."""
+    assert {key for key in version if key[0] in ("processor", "socket")} <= restored.keys()
+    for key, spec in restored.items():
+        for name in {*spec.__struct_fields__} - {"sockets"}:
+            sources = [objects[key] for objects in (version, before) if key in objects]
+            assert getattr(spec, name) in [getattr(source, name) for source in sources]

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from msgspec import structs
 
 from flowctl.base.text.formatting import plural
-from flowctl.model.addresses import NO_QUEUE, QueueName
+from flowctl.model.addresses import NO_QUEUE, QueueName, queue_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.repeats import Repeat
@@ -21,7 +21,7 @@ from flowctl.model.cluster.access import Right
 from flowctl.services.control import Control
 from flowctl.services.repairs.plans import Progress, ignore_progress
 from flowctl.state.calls.retried_calls import Resend
-lazy from flowctl.services.networks import renamed_queues
+lazy from flowctl.services.networks import newest_code, renamed_queues
 lazy from flowctl.services.queues import storages
 lazy from flowctl.services.records import call_changes, call_pages
 lazy from flowctl.services.repairs import (
@@ -66,7 +66,7 @@ def retry(
 
     Raises:
         NotFound: the socket of a call was removed.
-        Refused: see `retry_checks.required` and `refuse_named`.
+        Refused: see `retry_checks.required` and `refuse_named`, and `newest_code.require`.
     """
     if named:
         retry_checks.refuse_named(control, calls, is_edited=edited is not None)
@@ -80,6 +80,8 @@ def retry(
     if not is_confirmed:
         retry_checks.refuse_replayed(earlier_replays.of_calls(control, calls))
     call_changes.check_locks(control, calls)
+    queues = {queue_of(*present[call.id]) for call in calls if call.id in present}
+    newest_code.require(control, {move.target} if move.target else queues)
 
     if edited and calls:
         edited = replaced_inputs.prepare(control, calls, edited)

@@ -96,23 +96,25 @@ def test_a_network_is_restored(flowctl: Command) -> None:
     plan = flowctl.ok("restore", "shop@1", "--dry-run").out
     assert "concurrency: 5 -> 1" in plan
     assert concurrency(flowctl, "shop") == {"price": 3, "till": 5}
-    assert "0 added, 2 changed, 0 removed" in flowctl.ok("restore", "shop@1", "-y").err
-    assert concurrency(flowctl, "shop") == {"price": 1, "till": 1}
+    restored = flowctl.ok("restore", "shop@1", "-y").err
+    assert "kept: concurrency of processor price" in restored
+    assert "0 added, 1 changed, 0 removed" in restored
+    assert concurrency(flowctl, "shop") == {"price": 3, "till": 1}
     assert "restored shop@1" in flowctl.ok("versions", "shop").out
     assert "nothing to change" in flowctl.ok("restore", "shop@1").err
     flowctl.ok("restore", "shop@3", "-m", "sale goes on")
     assert items(flowctl.ok("versions", "-o", "json").out)[0]["comment"] == "sale goes on"
     flowctl.ok("undo")
-    assert concurrency(flowctl, "shop") == {"price": 1, "till": 1}
+    assert concurrency(flowctl, "shop") == {"price": 3, "till": 1}
 
 
 @pytest.mark.slow
 def test_a_processor_is_restored_alone(flowctl: Command) -> None:
-    flowctl.ok("restore", "shop/price@1")
-    assert concurrency(flowctl, "shop") == {"price": 1, "till": 5}
+    flowctl.ok("restore", "shop/price@2")
+    assert concurrency(flowctl, "shop") == {"price": 2, "till": 5}
     flowctl.ok("delete", "processor", "till", "-y")
     flowctl.ok("restore", "shop/till@1")
-    assert concurrency(flowctl, "shop") == {"price": 1, "till": 1}
+    assert concurrency(flowctl, "shop") == {"price": 2, "till": 1}
 
 
 @pytest.mark.slow
