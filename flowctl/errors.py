@@ -320,8 +320,8 @@ class PublishFailed(FlowError):
             "full": "send again when the processor has caught up",
             "refused": "a policy of the broker may limit the length of the queue: "
             "see flowctl doctor",
-            "too large": "the limit is 16 MiB, unless the broker has a lower one; "
-            "send a path or URL of the data instead",
+            "too large": "a value above the broker's limit needs the database and the value store: "
+            "see flowctl doctor, or send a path or URL of the data instead",
         }
 
         super().__init__(

@@ -752,6 +752,11 @@ class Worker:
         if claims:
             self._committer.record_running(begun, claims, (), running_inputs(calls, begun))
 
+        # The outputs of a call may wait for room in one of the queues that its delivery holds up.
+        delivered = ((call.route.queue, tag) for call in calls for tag in call.tags.copy())
+        if left := {tag for queue, tag in delivered if self._consumer.has_left(queue, tag)}:
+            self._committer.ack_senders(left)
+
         sockets = {call.route.socket.name for call in calls if call.state in _UNSTARTED}
         if not sockets.isdisjoint(self._admission.batch_tasks):
             self._give_back()

@@ -36,6 +36,8 @@ after this time.
 """
 MAX_SEARCHED = 10_000
 """Messages of a queue that a search of RabbitMQ reads; consumers do not see them meanwhile."""
+Shrink = Callable[[Outgoing, int], Message]
+"""Returns a message with its value stored elsewhere, given the broker's limit in bytes."""
 
 
 class QueueSpec(Struct, frozen=True, kw_only=True):

@@ -7,7 +7,7 @@ from typing import cast
 from flowctl.base.config.passwords import Candidates
 from flowctl.base.config.settings import redact
 from flowctl.base.system.files import path_in_url
-from flowctl.broker.base import Broker
+from flowctl.broker.base import Broker, Shrink
 from flowctl.errors import Misconfigured
 from flowctl.model.addresses import QueueName
 lazy from flowctl.base.system import platforms
@@ -28,6 +28,7 @@ def open_broker(
     passwords: Candidates = tuple,
     is_ordered: Callable[[QueueName], bool] = lambda _queue: False,
     may_have_delayed: Callable[[], bool] = lambda: True,
+    shrink: Shrink | None = None,
 ) -> Broker:
     """Return the broker at `url`; it connects at its first use.
 
@@ -35,13 +36,22 @@ def open_broker(
     `connect_timeout` seconds if the broker is unreachable or its file is locked. Reading does not
     change the order in which a consumer receives the messages of a queue that `is_ordered`.
     RabbitMQ is searched for the delay queues of earlier releases only if it `may_have_delayed`.
+    Without `shrink`, a message above RabbitMQ's limit of size is refused.
 
     Raises:
         Misconfigured: the URL is not supported, or the SQLite library is too old.
     """
     scheme = url.partition(":")[0]
     if scheme in {"amqp", "amqps"}:
-        return _open_rabbit(url, name, connect_timeout, passwords, is_ordered, may_have_delayed)
+        return RabbitBroker(
+            url,
+            name=name,
+            connect_timeout=connect_timeout,
+            passwords=passwords,
+            is_ordered=is_ordered,
+            may_have_delayed=may_have_delayed,
+            shrink=shrink,
+        )
     if scheme == "embedded":
         return _open_embedded(url, name, connect_timeout)
     raise Misconfigured(
@@ -74,21 +84,3 @@ def _open_embedded(url: str, name: str, connect_timeout: float) -> Broker:
 
     check_sqlite()
     return EmbeddedBroker(embedded_path(url), name=name, connect_timeout=connect_timeout)
-
-
-def _open_rabbit(
-    url: str,
-    name: str,
-    connect_timeout: float,
-    passwords: Candidates,
-    is_ordered: Callable[[QueueName], bool],
-    may_have_delayed: Callable[[], bool],
-) -> Broker:
-    return RabbitBroker(
-        url,
-        name=name,
-        connect_timeout=connect_timeout,
-        passwords=passwords,
-        is_ordered=is_ordered,
-        may_have_delayed=may_have_delayed,
-    )

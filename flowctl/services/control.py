@@ -36,6 +36,7 @@ lazy from flowctl.broker.connect import open_broker
 lazy from flowctl.broker.network_scope import ScopedBroker
 lazy from flowctl.broker.rabbit.address import is_by_network
 lazy from flowctl.services import priority_broker, requested_queues
+lazy from flowctl.services.values import refused_messages
 lazy from flowctl.state.store import open_store
 
 if TYPE_CHECKING:
@@ -387,9 +388,10 @@ def open_control(
     newer = partial(passwords.read_passwords, settings.paths.passwords, settings.state)
     shared = settings.paths.run / f"agentd-{worker_of}.connections" if worker_of else None
     store = open_store(settings.state, clock=clock, passwords=newer, shared=shared)
-    lazy_broker = LazyBroker(lambda: _open_broker(settings, name, connect_timeout, store, clock))
+    lazy_broker = LazyBroker(lambda: _open_broker(control, name, connect_timeout))
+    control = Control(settings, store, lazy_broker, clock)
     try:
-        yield Control(settings, store, lazy_broker, clock)
+        yield control
     finally:
         lazy_broker.close()
         store.close()
@@ -408,9 +410,8 @@ def without_cluster(settings: Settings) -> Control:
     return Control(settings, cast("Store", NoStore()), LazyBroker(refuse))
 
 
-def _open_broker(
-    settings: Settings, name: str, connect_timeout: float, store: Store, clock: Clock
-) -> Broker:
+def _open_broker(control: Control, name: str, connect_timeout: float) -> Broker:
+    settings, store, clock = control.settings, control.store, control.clock
     newer = partial(passwords.read_passwords, settings.paths.passwords, settings.broker)
     broker = open_broker(
         settings.broker,
@@ -419,6 +420,7 @@ def _open_broker(
         passwords=newer,
         is_ordered=partial(priority_broker.is_ordered, store),
         may_have_delayed=partial(_may_have_delayed, store),
+        shrink=lambda sent, limit: refused_messages.with_stored_value(control, sent, limit),
     )
     has_switches = not settings.broker.startswith("embedded:")
     with_parts = priority_broker.PriorityBroker(broker, store, clock, has_switches=has_switches)

@@ -6,6 +6,7 @@ import threading
 import warnings
 from collections.abc import Iterator
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -62,11 +63,17 @@ def test_limits_of_the_virtual_host_are_named(shared_rabbit: RabbitServer, tmp_p
             ):
                 broker.declare([QueueSpec(name="shop.till")])
         settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_BROKER": shared_rabbit.url})
-        with open_control(settings) as control, shared_rabbit.administrator("limits"):
+        with open_control(settings) as control, shared_rabbit.administrator("limits") as url:
             stores.migrate(control.store)
             stores.apply(control.store, stores.shop())
             address = shared_rabbit.manage().replace("//", f"//limits:{PASSWORD}@")
             enough, lacking = connections.at_broker(control, address)
+
+            shared_rabbit.limit_user("limits", '{"max-channels": 5}')
+            limited = replace(control, settings=replace(settings, broker=url))
+            *_, channels = connections.at_broker(limited, address)
+    assert channels.text == "at least 8 channels are needed at RabbitMQ; max-channels allows 5"
+    assert "set_user_limits" in channels.remedy
     assert enough.text == "up to 12 connections are needed at RabbitMQ; max-connections allows 50"
     assert not enough.remedy
     assert lacking.text == "up to 8 queues are needed at RabbitMQ; max-queues allows 1"

@@ -12,7 +12,7 @@ from pika.frame import decode_frame
 from pika.spec import Basic
 
 from flowctl.broker.base import Delivery, QueueSpec, Subscription, Window
-from flowctl.broker.rabbit import queue_reader
+from flowctl.broker.rabbit import channel_pool, consume, queue_reader
 from flowctl.broker.rabbit.amqp.wire import Connection
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.calls.messages import Outgoing
@@ -53,7 +53,9 @@ class Wire:
         self.requests[method.NAME] += 1
         unacked = self._unacked[channel]
 
-        if isinstance(method, Basic.Qos):
+        if isinstance(method, Basic.Get):
+            self.violations.append("asked only the last known leader")
+        elif isinstance(method, Basic.Qos):
             self._qos[channel] = method.prefetch_count
         elif isinstance(method, Basic.Consume):
             self._prefetch[method.consumer_tag] = self._qos[channel]
@@ -118,7 +120,7 @@ def sender(rabbit_url: str) -> Iterator[RabbitBroker]:
 
 @pytest.fixture(scope="module")
 def declared(sender: RabbitBroker) -> list[str]:
-    names = [f"test.{new_id()}" for _ in range(30)]
+    names = sorted(f"test.{new_id()}" for _ in range(30))
     sender.declare(QueueSpec(name=name) for name in names)
     return names
 
@@ -156,13 +158,15 @@ def test_a_steady_task_costs_only_acknowledgements(
     broker: RabbitBroker, queues: list[str], wire: Wire
 ) -> None:
     with fetch_singly(broker, queues, slots=1) as inbox:
+        publish(broker, queues[3], 5)
+        wire.commit(inbox.subscription, inbox.wait(1))
+        inbox.wait(2)  # by a consumer on a separate channel
         until(lambda: consumers(broker, queues) == len(queues))
         wire.requests.clear()
 
-        publish(broker, queues[3], 4)
-        for number in range(1, 4):
+        for number in range(2, 5):
             wire.commit(inbox.subscription, inbox.wait(number)[-1:])
-        inbox.wait(4)
+        inbox.wait(5)
 
         assert wire.requests == {"Basic.Ack": 3}
 
@@ -171,7 +175,7 @@ def test_a_pause_ends_all_consumers_but_that_of_a_running_call(
     broker: RabbitBroker, queues: list[str], wire: Wire
 ) -> None:
     publish(broker, queues[0], 3)
-    with fetch_singly(broker, queues, slots=1) as inbox:
+    with fetch_singly(broker, queues[:4], slots=1) as inbox:
         running = inbox.wait(1)
         inbox.subscription.window(Window(0))
         until(lambda: consumers(broker, queues) == 1)
@@ -191,11 +195,11 @@ def test_a_busy_worker_leaves_new_messages_to_others(
         busy.wait(1)
         until(lambda: consumers(broker, queues) == len(queues))
 
-        bodies = publish(broker, queues[5], 3)
-        until(lambda: depth(broker, queues[5]).consumers == 0)
-        until_ready(broker, queues[5], 3)
+        bodies = publish(broker, queues[-1], 3)
+        until(lambda: depth(broker, queues[-1]).consumers == 0)
+        until_ready(broker, queues[-1], 3)
 
-        with consume_into_inbox(broker, queues[5]) as free:
+        with consume_into_inbox(broker, queues[-1]) as free:
             assert max(delivery.deliveries for delivery in free.wait(3)) == 1
         assert (free.bodies(), busy.bodies()) == (bodies, ["7"])
 
@@ -246,6 +250,19 @@ def test_a_close_after_many_scattered_acknowledgements_loses_none(
     assert depth(broker, queues[0]).ready == 750
 
 
+def test_a_close_of_a_shared_channel_loses_no_acknowledgement_of_any_queue(
+    broker: RabbitBroker, queues: list[str], wire: Wire, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(channel_pool, "_MOST_SEPARATE", 0)
+    for queue in queues[:3]:
+        publish(broker, queue, 500)
+    with consume_into_inbox(broker, *queues[:3], prefetch=4500) as inbox:
+        wire.commit(inbox.subscription, inbox.wait(1500)[1::2])
+
+    until(lambda: consumers(broker, queues[:3]) == 0)
+    assert ready(broker, queues[:3]) == 750
+
+
 def test_a_close_after_scattered_acknowledgements_keeps_the_order_of_a_backlog(
     broker: RabbitBroker, queues: list[str], wire: Wire
 ) -> None:
@@ -267,7 +284,7 @@ def test_queues_with_a_backlog_take_turns_between_long_calls(
     for queue in filled:
         publish(broker, queue, 5)
 
-    with fetch_singly(broker, queues, slots=1) as inbox:
+    with fetch_singly(broker, queues[:4], slots=1) as inbox:
         for number in range(1, 16):
             running = inbox.wait(number)[-1:]
             until(lambda number=number: ready(broker, filled) == 15 - number)
@@ -369,12 +386,85 @@ def test_queues_share_channels_if_the_server_allows_few(
         assert not inbox.states
 
 
-@pytest.mark.parametrize("seed", range(3))
+def channels(broker: RabbitBroker) -> int:
+    return len(broker._consume_link.connection._channels)
+
+
+def test_channels_follow_the_calls_and_not_the_queues(
+    broker: RabbitBroker, queues: list[str], wire: Wire, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with fetch_singly(broker, queues, slots=2) as inbox:
+        until(lambda: consumers(broker, queues) == len(queues))
+        until(lambda: channels(broker) == 4)
+
+        for number, queue in enumerate(queues * 2, 1):
+            publish(broker, queue, 1)
+            wire.commit(inbox.subscription, inbox.wait(number)[-1:])
+        assert channels(broker) <= 20
+        assert not any(delivery.redelivered for delivery in inbox.all)
+
+    monkeypatch.setattr(consume, "IDLE_AFTER", 0.3)
+    with fetch_singly(broker, queues, slots=len(queues)) as inbox:
+        publish(broker, queues[0], 20)
+        wire.commit(inbox.subscription, inbox.wait(20))
+        until(lambda: channels(broker) == 4 and consumers(broker, queues) == len(queues))
+
+
+def test_a_message_beside_a_running_call_returns_when_that_is_settled(
+    broker: RabbitBroker, queues: list[str], wire: Wire
+) -> None:
+    with fetch_singly(broker, queues[:8], slots=1) as inbox:
+        blocking: list[Any] = []
+        inbox.subscription.on_blocking = blocking.append
+        publish(broker, queues[0], 1)
+        (running,) = inbox.wait(1)
+        until(lambda: consumers(broker, queues) == 8)
+
+        publish(broker, queues[1], 1)
+        until(lambda: blocking)
+        assert blocking[0] == [running.tag]
+
+        inbox.subscription.window(Window(0, is_busy=True))  # as a worker that has claimed the call
+        wire.commit(inbox.subscription, [running])
+        until_ready(broker, queues[1], 1)
+
+
+def test_a_call_that_is_never_settled_stops_no_queue_of_its_channel(
+    broker: RabbitBroker, queues: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(consume, "STUCK_AFTER", 0.2)
+    with fetch_singly(broker, queues[:8], slots=4) as inbox:
+        until(lambda: consumers(broker, queues) == 8)
+        publish(broker, queues[0], 1)
+        inbox.wait(1)
+        inbox.subscription.drop(queues[1:2])
+        inbox.subscription.flush()
+
+        publish(broker, queues[2], 2, start=7)
+        inbox.wait_body("8")
+
+
+def test_a_queue_that_is_dropped_during_its_call_leaves_its_channel_to_the_others(
+    broker: RabbitBroker, queues: list[str], wire: Wire
+) -> None:
+    with fetch_singly(broker, queues[:8], slots=1) as inbox:
+        publish(broker, queues[0], 2)
+        running = inbox.wait(1)
+        until(lambda: consumers(broker, queues) == 8)
+        inbox.subscription.drop(queues[:1])
+        assert not inbox.subscription.flush()
+
+        wire.commit(inbox.subscription, running)
+        until(lambda: consumers(broker, queues) == 7)
+        assert (depth(broker, queues[0]).ready, len(inbox.all)) == (1, 1)
+
+
+@pytest.mark.parametrize(("seed", "count"), [(0, 4), (1, 4), (2, 12), (3, 12)])
 def test_each_message_is_committed_once_whatever_the_receiver_does(
-    broker: RabbitBroker, queues: list[str], wire: Wire, seed: int
+    broker: RabbitBroker, queues: list[str], wire: Wire, seed: int, count: int
 ) -> None:
     chance = Random(seed)
-    used = queues[:4]
+    used = queues[:count]
     sent = 0
     seen = 0
     held: list[Delivery] = []
@@ -426,7 +516,7 @@ def test_each_message_is_committed_once_whatever_the_receiver_does(
     until(lambda: consumers(broker, used) == 0)
     assert (ready(broker, used), inbox.states) == (0, [])
     assert wire.requests["Basic.Cancel"]
-    assert wire.requests["Basic.Get"]
+    assert wire.requests["Queue.Declare"]
 
 
 @pytest.fixture(params=["one channel", "several channels"])

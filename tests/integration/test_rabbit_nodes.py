@@ -12,13 +12,13 @@ from itertools import product
 import pytest
 
 from flowctl.base.clock import OutageWait, during_outage
-from flowctl.broker.base import QueueSpec
+from flowctl.broker.base import QueueSpec, Window
 from flowctl.broker.connect import open_broker
 from flowctl.broker.rabbit.arguments import MAJORITY
 from flowctl.broker.rabbit.management.permissions import NOTHING
 from tests.servers import rabbitmq
 from tests.servers.postgres import PostgresServer
-from tests.servers.rabbitmq import RabbitServer
+from tests.servers.rabbitmq import POLICY_FOR_ALL, RabbitServer
 from tests.servers.rabbitmq_nodes import await_all, three_nodes, url_of
 from tests.support.cluster import until
 from tests.support.inbox import consume_into_inbox, publish
@@ -123,6 +123,34 @@ def test_a_node_dies_without_its_workers(site: LedgerSite) -> None:
         node.kill()
 
 
+def test_the_planned_stop_of_a_node_disconnects_no_busy_worker_of_another(
+    nodes: Sequence[RabbitServer],
+) -> None:
+    queues = [f"turns.{number}" for number in range(3)]
+    with closing(open_broker(nodes[2].url)) as of_leader:
+        of_leader.declare(QueueSpec(name=queue) for queue in queues)
+        for queue in queues:
+            publish(of_leader, queue, 12)
+    assert all(map(nodes[2].leads, queues))
+
+    with (
+        closing(open_broker(nodes[0].url)) as worker,
+        consume_into_inbox(worker, *queues, prefetch=0) as inbox,
+    ):
+        inbox.subscription.window(Window(1, is_busy=True, singly=True))
+        for number in range(1, 37):
+            running = inbox.wait(number)[-1]
+            if number == 18:  # each channel has learned the leaders
+                nodes[2].drain()
+                until(lambda: not any(map(nodes[2].leads, queues)), "the leaders move")
+                nodes[2].stop()
+            inbox.subscription.ack([running.tag])
+
+        assert not inbox.states
+        assert len({delivery.message.id for delivery in inbox.all}) == 36
+        worker.delete_all(queues)
+
+
 def cut_off_for_long(site: LedgerSite, node: RabbitServer, cleanup: ExitStack) -> None:
     node.cut_off()
     cleanup.callback(node.rejoin)
@@ -167,6 +195,7 @@ def test_all_kinds_of_clients_leave_a_node_that_is_cut_off_and_does_not_pause(
     """Release 3 is told to behave as Khepri does. Its node then has to restart, so this test is last."""
     node, queue = nodes[0], "clients.work"
     node.never_pause()
+    node.set_policy(POLICY_FOR_ALL)
     limits = {"configure": NOTHING, "read": NOTHING}
     by_default = node.permit("sender", write=r"^amq\.default$", **limits)
     by_network = node.permit("person", write=r"^flowctl\.(probe|network\.clients)$", **limits)

@@ -5,6 +5,8 @@ from pathlib import Path
 
 _OWN = Path(__file__).parents[2] / ".venv-servers"
 """Where `.ci/servers` installs them for a user other than root."""
+_NEW_RABBITMQ = Path("/opt/flowctl-rabbitmq")
+"""Where it installs RabbitMQ 4 beside that of the system."""
 
 
 def conda_prefix() -> Path | None:
@@ -14,3 +16,8 @@ def conda_prefix() -> Path | None:
     if os.getuid() != 0 and (_OWN / "bin" / "postgres").exists():
         return _OWN
     return None
+
+
+def new_rabbitmq_prefix() -> Path:
+    """Return the conda environment that has RabbitMQ 4, if it is installed."""
+    return conda_prefix() or _NEW_RABBITMQ

@@ -13,7 +13,7 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
@@ -23,9 +23,14 @@ from tests.servers.locations import conda_prefix
 from tests.servers.ports import free_port
 
 _PREFIX = conda_prefix()
-SCRIPTS = Path(f"{_PREFIX}/lib/rabbitmq/sbin" if _PREFIX else "/usr/lib/rabbitmq/bin")
-_PATH = (f"{_PREFIX}/lib/erlang/bin:" if _PREFIX else "") + "/usr/sbin:/usr/bin:/sbin:/bin"
 PASSWORD = "s3cret-canary"
+POLICY_FOR_ALL = {
+    "max-length": 1_000_000,
+    "overflow": "reject-publish",
+    "dead-letter-exchange": "amq.fanout",
+    "dead-letter-strategy": "at-least-once",
+}
+"""What providers and administrators set for all queues."""
 _COOKIE = "FLOWCTLTESTS"
 _LOOPBACK = "-kernel inet_dist_use_interface {127,0,0,1}"
 _PLUGINS = frozenset(
@@ -40,14 +45,23 @@ rm -rf "$1" &
 """
 
 
-def is_installed() -> bool:
-    """Whether this machine has the programs."""
-    return (SCRIPTS / "rabbitmq-server").exists() and shutil.which("epmd", path=_PATH) is not None
+def _scripts(prefix: Path | None) -> Path:
+    return Path(f"{prefix}/lib/rabbitmq/sbin" if prefix else "/usr/lib/rabbitmq/bin")
+
+
+def _search_path(prefix: Path | None) -> str:
+    return (f"{prefix}/lib/erlang/bin:" if prefix else "") + "/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+def is_installed(prefix: Path | None = _PREFIX) -> bool:
+    """Whether this machine has the programs, in a conda environment or else in the system."""
+    has_epmd = shutil.which("epmd", path=_search_path(prefix)) is not None
+    return (_scripts(prefix) / "rabbitmq-server").exists() and has_epmd
 
 
 def has_khepri() -> bool:
     """Whether new nodes store their metadata in Khepri, as they do from release 4.2."""
-    plugins = (SCRIPTS / "rabbitmq-server").resolve().parents[1] / "plugins"
+    plugins = (_scripts(_PREFIX) / "rabbitmq-server").resolve().parents[1] / "plugins"
     releases = (re.findall(r"\d+", path.name) for path in plugins.glob("rabbit-*"))
     return any((int(major), int(minor)) >= (4, 2) for major, minor, *_ in releases)
 
@@ -56,7 +70,7 @@ class RabbitServer:
     """One node; the constructor makes its folder, `start` starts it, `close` leaves nothing.
 
     It listens on `address`. With `seed` it joins the cluster of that running node at its first start.
-    `settings` are further lines of its configuration.
+    `settings` are further lines of its configuration. `prefix` is a conda environment with its programs.
     """
 
     def __init__(
@@ -66,7 +80,9 @@ class RabbitServer:
         parent: Path | None = None,
         seed: RabbitServer | None = None,
         settings: str = "",
+        prefix: Path | None = _PREFIX,
     ) -> None:
+        self._scripts, self._path = _scripts(prefix), _search_path(prefix)
         self._address, self._seed, self._settings = address, seed, settings
         self.folder = Path(tempfile.mkdtemp(prefix="flowctl-rabbit-", dir=parent))
         self.port, self._dist, self._epmd = free_port(), free_port(), free_port()
@@ -139,7 +155,7 @@ class RabbitServer:
             self._names = self._spawn(
                 "epmd", ["epmd", "-port", str(self._epmd), "-address", "127.0.0.1"]
             )
-        self._beam = self._spawn("beam", [str(SCRIPTS / "rabbitmq-server")])
+        self._beam = self._spawn("beam", [str(self._scripts / "rabbitmq-server")])
         self._wait_open(self.port, timeout)
 
     def stop(self) -> None:
@@ -188,7 +204,7 @@ class RabbitServer:
     def run(self, program: str, *arguments: str) -> None:
         """Run a command-line tool of RabbitMQ for this node."""
         done = subprocess.run(
-            [SCRIPTS / program, *arguments],
+            [self._scripts / program, *arguments],
             env=self._environment() | {"RABBITMQ_CTL_ERL_ARGS": _LOOPBACK},
             cwd=self.folder,
             capture_output=True,
@@ -269,6 +285,31 @@ class RabbitServer:
         self._evaluate(
             f'ok = rabbit_vhost_limit:parse_set({host}, {json.dumps(limits)}, <<"tests">>)'
         )
+
+    def limit_user(self, user: str, limits: str) -> None:
+        """Set the limits of a user from a JSON object."""
+        self._evaluate(
+            f'ok = rabbit_auth_backend_internal:set_user_limits(<<"{user}">>, '
+            f'{json.dumps(limits)}, <<"tests">>)'
+        )
+
+    def set_policy(self, definition: Mapping[str, object]) -> None:
+        """Give all queues of the virtual host in use a policy."""
+        self._evaluate(
+            f'ok = rabbit_policy:parse_set(<<"{self._host or "/"}">>, <<"all">>, <<".*">>, '
+            f'<<{json.dumps(json.dumps(definition))}>>, "0", <<"queues">>, <<"tests">>)'
+        )
+
+    def channels(self, user: str) -> int:
+        """Return how many channels a user has open on this node."""
+        found = (
+            f'length([I || I <- rabbit_channel:info_local([user]), I =:= [{{user, <<"{user}">>}}]])'
+        )
+        return int(self._evaluate(found).strip("{ok, }\n"))
+
+    def drain(self) -> None:
+        """Close the connections of this node, and move the leaders of its queues until its restart."""
+        self._evaluate("ok = rabbit_maintenance:drain()")
 
     def permit(self, user: str, *, configure: str, write: str, read: str) -> str:
         """Let a user do what these patterns allow; return the user's URL. A new one is made."""
@@ -431,7 +472,7 @@ class RabbitServer:
     def _environment(self) -> dict[str, str]:
         folder = str(self.folder)
         return {
-            "PATH": _PATH,
+            "PATH": self._path,
             "LANG": "C.UTF-8",
             "HOME": folder,
             "RABBITMQ_SCRIPTS_DIR": f"{folder}/home/sbin",
@@ -484,7 +525,8 @@ class RabbitServer:
 
     def _write_home(self) -> None:
         """Make an installation without most plugins: Erlang looks for each module in all their folders."""
-        installed, home = (SCRIPTS / "rabbitmq-server").resolve().parents[1], self.folder / "home"
+        installed = (self._scripts / "rabbitmq-server").resolve().parents[1]
+        home = self.folder / "home"
         shutil.copytree(installed / "sbin", home / "sbin")
         (home / "escript").symlink_to(installed / "escript")
         (home / "plugins").mkdir()

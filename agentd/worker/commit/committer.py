@@ -246,6 +246,10 @@ class Committer:
         if steps := [step.as_repeat() for step in _outbox_entries(calls)]:
             self._outputs.publish([OutputBatch([], steps)])
 
+    def ack_senders(self, tags: set[tuple[int, int]]) -> None:
+        """Acknowledge the calls with these tags although their outputs still wait."""
+        self._ack([call for call in self._outputs.leased_calls() if tags.intersection(call.tags)])
+
     def give_back(self, places: Sequence[LimitPlace]) -> None:
         """Let any worker take these held calls again, which were not started."""
         self._queue.add(self._held.give_back, places)

@@ -201,6 +201,11 @@ class Outputs:
         with self._lock:
             return [b for b in self._open if b.since < before and not (b.is_leased or b.stream)]
 
+    def leased_calls(self) -> list[ActiveCall]:
+        """Return the committed calls whose outputs wait in the outbox, under their lease."""
+        with self._lock:
+            return [call for batch in self._open if batch.is_leased for call in batch.calls]
+
     def take_accepted(self) -> list[Outgoing]:
         """Return the confirmed messages of late batches, to be deleted from the outbox now.
 

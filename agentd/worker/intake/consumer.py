@@ -186,6 +186,10 @@ class Consumer:
         number = _lane_number(tag)
         return list(self._queues)[number] if number else CALLS
 
+    def has_left(self, queue: QueueName, tag: Tag) -> bool:
+        """Return whether a queue has left the lane of its delivery, whose prefetch ignores it."""
+        return queue not in map(whole_queue, self._queues[self.lane_of(tag)])
+
     def set_prefetch(self, windows: Windows, moved: Iterable[tuple[QueueName, Tag]] = ()) -> None:
         """Set the prefetch of lanes.
 

@@ -48,8 +48,11 @@ MAJORITY = "flowctl._majority"
 """The queue that confirms and drops the probes of `majority.py`; no plug can have this name."""
 MAJORITY_ARGUMENTS = {
     "x-queue-type": "quorum",
-    "x-max-length": 0,
-    "x-overflow": "drop-head",
+    # No policy overrides these: the lower time applies, and the queue's own way for dead letters.
+    "x-message-ttl": 0,
+    "x-dead-letter-exchange": "",
+    "x-dead-letter-routing-key": PROBE,
+    "x-dead-letter-strategy": "at-most-once",
     # A replica on each node, so that its majority is that of the cluster. The default is three.
     "x-quorum-initial-group-size": 9,
 }
@@ -155,7 +158,7 @@ UNTRUSTED = (
 )
 """The remedy if the certificate of a server cannot be verified."""
 _LIMITED = (
-    "raise the limit (rabbitmqctl set_vhost_limits, set_user_limits), "
+    "raise the limit (rabbitmqctl set_vhost_limits, set_user_limits, or rabbitmq.conf), "
     "or stop or delete some processors"
 )
 
@@ -168,7 +171,7 @@ def is_limit(text: str) -> bool:
     >>> is_limit("inequivalent arg 'x-delivery-limit'")
     False
     """
-    return re.search(r" limit .*is reached|has reached the maximum", text) is not None
+    return re.search(r" limit .*is reached|reached (the )?maximum", text) is not None
 
 
 class ConnectionLoss(msgspec.Struct, frozen=True):

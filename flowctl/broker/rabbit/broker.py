@@ -22,7 +22,7 @@ from flowctl.base.clock import is_patient, time_left
 from flowctl.base.config.addresses import nodes_of
 from flowctl.base.config.passwords import Candidates
 from flowctl.base.config.settings import redact
-from flowctl.broker.base import Broken, Delivery, Depth, Envelope, QueuePosition, QueueSpec
+from flowctl.broker.base import Broken, Delivery, Depth, Envelope, QueuePosition, QueueSpec, Shrink
 from flowctl.broker.rabbit.address import is_by_network, is_by_socket, parameters_of
 from flowctl.broker.rabbit.admin_link import AdminLink
 from flowctl.broker.rabbit.amqp.codec import Delivered
@@ -78,6 +78,7 @@ class RabbitBroker:
         passwords: Candidates = tuple,
         is_ordered: Callable[[QueueName], bool] = lambda _queue: False,
         may_have_delayed: Callable[[], bool] = lambda: True,
+        shrink: Shrink | None = None,
     ) -> None:
         self._may_have_delayed = may_have_delayed
         self._ordered = OrderedQueues(self._read_depths, is_ordered)
@@ -102,7 +103,7 @@ class RabbitBroker:
         self._admin_link = AdminLink(self._loop, administer)
 
         self._topology = Topology(by_network=is_by_network(url), by_socket=is_by_socket(url))
-        self._publisher = Publisher(self._loop, self._publish_link, self._topology)
+        self._publisher = Publisher(self._loop, self._publish_link, self._topology, shrink)
         self._reply_sender = ReplySender(self._loop, self._publish_link)
         self._subscriptions: list[RabbitSubscription] = []
         self._known_queues: set[QueueName] = set()
@@ -116,7 +117,7 @@ class RabbitBroker:
             connect=lambda node: RabbitConnection(
                 self._loop, parameters[0], redact(nodes[node]), passwords, [node]
             ),
-            by_network=self._topology.by_network,
+            topology=self._topology,
         )
         if len(nodes) > 1:
             self._loop.call(self._watch.start)

@@ -28,6 +28,7 @@ from pika.exceptions import (
 
 from flowctl.base.clock import Clock, SystemClock
 from flowctl.base.config.passwords import Candidates
+from flowctl.broker.rabbit.amqp.channel_limits import ChannelLimits
 from flowctl.broker.rabbit.amqp.wire import Connection
 from flowctl.broker.rabbit.arguments import REFUSED, ConnectionLoss, is_limit, reconnect_ceiling
 from flowctl.broker.rabbit.loop import Loop
@@ -59,6 +60,8 @@ class RabbitConnection:
 
     node: int | None = None
     """The index of the node of the open connection."""
+    _next_node: Any = None
+    """The timer for the attempt at the next node."""
 
     def __init__(
         self,
@@ -80,6 +83,7 @@ class RabbitConnection:
         self._nodes = list(nodes)
         self._order = order or list(range(len(nodes)))
         self._redacted_url = redacted_url
+        self._limits = ChannelLimits()
         self._passwords = passwords
         self._passwords_left: list[str] = []
         """Passwords to try at once if the broker refuses this round of attempts."""
@@ -90,7 +94,6 @@ class RabbitConnection:
         self._refusal: ConnectionLoss | None = None
         """Why a node denied access in this round; it is reported rather than an outage."""
         self._timer: Any = None
-        self._next_node: Any = None
         self._is_opened = False
         self._loss = ConnectionLoss("not connected yet")
         self._failures = 0
@@ -201,6 +204,7 @@ class RabbitConnection:
         attempt = Connection(
             self._nodes[node],
             self._loop.io,
+            self._limits,
             on_open_callback=self._on_opened,
             on_open_error_callback=self._on_open_failed,
             on_close_callback=self._on_closed,
@@ -265,6 +269,7 @@ class RabbitConnection:
     def _on_closed(self, connection: Any, error: BaseException) -> None:
         if connection is not self.connection:
             return
+        self._limits.note_close(str(error), connection.granted_channels)
         if self._is_opened:
             # The node of a lost connection is the least likely one to answer.
             self._order.sort(key=lambda node: node == self.node)

@@ -1,8 +1,8 @@
 """Subscriptions: passes deliveries on within the prefetch, and settles them.
 
 `turns.py` decides what is requested, and `consumer_channel.py` explains why a delivery is returned
-only by closing its channel. A delivery that arrives without a free place is buffered, and returned
-if none becomes free soon.
+only by closing its channel. `channel_pool.py` decides which consumers share one. A delivery that
+arrives without a free place is buffered, and returned if none becomes free soon.
 
 A lost connection, or a lost channel with deliveries, increases `_generation`. The broker redelivers
 all messages then, so tags of an earlier generation are ignored.
@@ -14,8 +14,11 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
 from functools import partial
 from itertools import count
+from math import inf
 from threading import Event, Lock
 from typing import Any
+
+from msgspec.structs import replace
 
 from flowctl.base.clock import SystemClock, time_left
 from flowctl.broker.base import Broken, Delivery, Window
@@ -29,7 +32,7 @@ from flowctl.broker.rabbit.queue_lookups import QueueLookups
 from flowctl.broker.rabbit.read import parse_delivery
 from flowctl.broker.rabbit.received import Received
 from flowctl.broker.rabbit.topology import Topology
-from flowctl.broker.rabbit.turns import FILLED_WITHIN, GET, Room, Turns
+from flowctl.broker.rabbit.turns import FILLED_WITHIN, TURN, Room, Turns
 from flowctl.model.addresses import QueueName
 from flowctl.model.ids import new_id
 
@@ -39,11 +42,21 @@ KEPT = 0.25
 """The same for others, whose return disturbs all deliveries of their consumer."""
 BLOCKING_AFTER = 0.1
 """Seconds after which the receiver is told which deliveries keep a retired channel open."""
+STUCK_AFTER = 2.0
+"""Seconds after which the queues of a retired shared channel do not wait for its close."""
+IDLE_AFTER = 30.0
+"""Seconds without a delivery after which a queue gives up its separate channels."""
 FLUSH_WITHIN = 3.0
 LONGEST_NAME = 230
 """Maximum bytes of a subscription's name in its consumer tags: AMQP allows 255 with the number."""
 _OVERSIZE = 4
 """An idle consumer with more than this multiple of the prefetch is replaced."""
+_FEW_QUEUES = 4
+"""So many queues are watched on separate channels."""
+_RECOUNT_AFTER = 0.02
+"""Seconds after which the message that a turn has counted may have gone to another consumer."""
+_LONGEST_TURN = 1.0
+"""Seconds for which a turn keeps its place without a delivery."""
 _REOPEN = 0.5
 _Tags = Sequence[tuple[int, int]]
 
@@ -77,7 +90,7 @@ class RabbitSubscription:
         self._on_delivery = on_delivery
         self._on_state = on_state
         self._name = (name or new_id()[-8:]).encode()[:LONGEST_NAME].decode(errors="ignore")
-        self._window = Window(prefetch)
+        self._window = self._desired = Window(prefetch)
 
         self._connection: Any = None
         self._generation = 0
@@ -88,14 +101,17 @@ class RabbitSubscription:
         self._buffered: dict[QueueName, deque[Fetched]] = {}
         """In the order in which the queues get the next places."""
         self._passed: dict[tuple[int, int], Fetched] = {}
+        self._delivered_at: dict[QueueName, float] = {}
         self._is_proceeding = False
         self._timer: Any = None
+        self._idle_timer: Any = None
         self._ended: list[tuple[bool, _Tags]] = []
         self._ended_lock = Lock()
 
     def begin(self, queues: Iterable[QueueName]) -> None:
         """Start consuming."""
         self.lookups.queues.update(queues)
+        self._idle_timer = self._loop.later(IDLE_AFTER, self._close_idle)
         self._link.on_up.append(self._on_up)
         self._link.on_down.append(self._on_down)
         if self._link.connection is not None:
@@ -155,6 +171,7 @@ class RabbitSubscription:
             return
 
         self._connection = connection
+        self._window = self._within_limits(self._desired)
         self._generation += 1
         if self._is_lost and not self.lookups.refused:
             self._notify(True, "reconnected")
@@ -206,6 +223,7 @@ class RabbitSubscription:
     def _drop(self, queues: set[QueueName]) -> None:
         self.lookups.queues -= queues
         for queue in queues:
+            self._delivered_at.pop(queue, None)
             self.lookups.permit(queue, f'"{queue}" is not consumed any more')
         self._stop_consuming(queues)
 
@@ -214,12 +232,15 @@ class RabbitSubscription:
             return
 
         for channel in [channel for channel in self._pool.active if channel.queues() & queues]:
-            self._retire(channel)
+            if not (channel.is_shared and channel.has_passed_all(queues)):
+                self._retire(channel)
         for queue in queues:
             self._turns.remove(queue)
         self._proceed_soon()
 
     def _resize(self, window: Window) -> None:
+        self._desired = window
+        window = self._within_limits(window)
         has_shrunk = window.prefetch < self._window.prefetch or window.singly > self._window.singly
         self._window = window
         if not (window.prefetch or window.is_busy):
@@ -228,6 +249,15 @@ class RabbitSubscription:
         elif has_shrunk:
             self._replace_oversized(list(self._pool.active))
         self._proceed()
+
+    def _within_limits(self, window: Window) -> Window:
+        """Return a window that fetches in bulk if the server allows no consumer for each call."""
+        if (connection := self._connection) is None or not window.singly:
+            return window
+
+        consumers = connection.usable_channels * connection.limits.consumers
+        is_allowed = window.prefetch + len(self.lookups.queues) <= consumers
+        return window if is_allowed or window.prefetch == 1 else replace(window, singly=False)
 
     def _replace_oversized(self, channels: Iterable[ConsumerChannel]) -> None:
         """Close idle consumers that would take more of the next burst than can start soon."""
@@ -241,6 +271,7 @@ class RabbitSubscription:
         if not self.closed:
             self._end_deliveries()
             self.closed = True
+            self._loop.forget(self._idle_timer)
             self._link.on_up.remove(self._on_up)
             self._link.on_down.remove(self._on_down)
             self._lose("closed")
@@ -248,8 +279,33 @@ class RabbitSubscription:
 
     # Channels
 
+    def _channel_for(self, queue: QueueName, now: float) -> ConsumerChannel:
+        """Return the channel for a new consumer."""
+        if queue in self.lookups.refused:  # a further refusal closes the channel
+            return self._pool.take_separate(self._connection)
+
+        is_allowed = self._pool.allows_separate(self._connection, len(self._passed))
+        is_in_use = now - self._delivered_at.get(queue, -inf) < IDLE_AFTER
+        if is_allowed and (is_in_use or len(self.lookups.queues) <= _FEW_QUEUES):
+            return self._pool.take_separate(self._connection)
+        return self._pool.take_shared(self._connection, avoids_deliveries=is_allowed)
+
+    def _close_idle(self) -> None:
+        """Close the idle channels that a burst has left; their queues share channels again."""
+        self._idle_timer = self._loop.later(IDLE_AFTER, self._close_idle)
+        before = self._now() - IDLE_AFTER
+        has_many_queues = len(self.lookups.queues) > _FEW_QUEUES
+
+        for channel in list(self._pool.active):
+            consumers = channel.consumers.values()
+            if channel.unacked or any(consumer.credited_at > before for consumer in consumers):
+                continue
+            can_share = has_many_queues and not channel.is_shared
+            if can_share or not consumers or any(map(self._turns.is_redundant, consumers)):
+                self._retire(channel)
+
     def _keep_if_unused(self, channel: ConsumerChannel) -> None:
-        if channel.is_unused and not self._pool.keep(channel):
+        if channel.is_unused and (channel.is_transactional or not self._pool.keep(channel)):
             self._retire(channel)
 
     def _retire(self, channel: ConsumerChannel) -> None:
@@ -257,7 +313,9 @@ class RabbitSubscription:
         if not channel.is_retired:
             self._leave(channel)
             if channel.passed:
-                self._loop.later(BLOCKING_AFTER, partial(self._report_blocking, channel))
+                self._note_blocked(channel)
+            if channel.passed and channel.is_shared:
+                self._loop.later(STUCK_AFTER, partial(self._serve_without, channel))
 
         if not (channel.passed or channel.is_closing):
             channel.close(self._now())
@@ -266,8 +324,8 @@ class RabbitSubscription:
         self._pool.retire(channel)
         for consumer in channel.consumers.values():
             self._turns.note_ended(consumer)
-        for queue in channel.gets:
-            self._turns.note_answer(queue, has_more=True)
+            if consumer.is_awaited:
+                self._stop_awaiting(consumer, has_more=True)
         for queue in channel.queues() & self._buffered.keys():
             self._buffered[queue] = deque(
                 fetched for fetched in self._buffered[queue] if fetched.channel is not channel
@@ -276,14 +334,27 @@ class RabbitSubscription:
                 del self._buffered[queue]
 
     def _report_blocking(self, channel: ConsumerChannel) -> None:
-        if not channel.passed:
+        """Tell the receiver repeatedly which of its deliveries keep others from their queues."""
+        holds_others = len(channel.unacked) > len(channel.passed)
+        channel.is_blocked = bool(channel.passed) and (channel.is_retired or holds_others)
+        if not channel.is_blocked:
             return
 
         self._loop.later(KEPT, partial(self._report_blocking, channel))
         is_consumed = self._window.prefetch and channel.queues() & self.lookups.queues
-        holds_others = len(channel.unacked) > len(channel.passed)
-        if self.on_blocking and (holds_others or (is_consumed and channel.may_return)):
+        delays_queues = channel.may_return and (is_consumed or len(channel.queues()) > 1)
+        if self.on_blocking and (holds_others or delays_queues):
             self.on_blocking([fetched.delivery.tag for fetched in channel.passed])
+
+    def _note_blocked(self, channel: ConsumerChannel) -> None:
+        if not channel.is_blocked:
+            channel.is_blocked = True
+            self._loop.later(BLOCKING_AFTER, partial(self._report_blocking, channel))
+
+    def _serve_without(self, channel: ConsumerChannel) -> None:
+        """Keep a call that cannot be settled from stopping the other queues of its channel."""
+        channel.is_stuck = True
+        self._proceed()
 
     # Events of channels
 
@@ -292,8 +363,6 @@ class RabbitSubscription:
         if consumer := channel.consumers.get(delivered.consumer):
             queue = consumer.queue
             consumer.credit -= 1
-        elif not delivered.consumer:
-            queue = channel.gets.popleft()
         else:  # after a partition, a consumer may have had credit without this process knowing
             queue = QueueName(delivered.routing_key)
 
@@ -301,13 +370,15 @@ class RabbitSubscription:
         delivery = parse_delivery(tag, queue, delivered)
         fetched = Fetched(channel, delivered.number, consumer, delivery, self._now())
         channel.unacked[delivered.number] = fetched
-        if channel.is_retired or (delivered.consumer and not consumer):
+        self._delivered_at[queue] = fetched.arrived_at
+        if channel.is_retired or not consumer:
             self._retire(channel)
-            channel.continue_closing()
+            if channel.is_shared:  # a new consumer would only get the message again
+                self._turns.note_exhausted(queue)
             return
 
-        if consumer is None:
-            self._turns.note_answer(queue, has_more=delivered.remaining > 0)
+        if consumer.is_awaited:
+            self._stop_awaiting(consumer, has_more=consumer.has_more)
         elif consumer.credit <= 0:
             self._turns.note_exhausted(queue)
 
@@ -316,16 +387,27 @@ class RabbitSubscription:
         self._buffered[queue].append(fetched)
         self._proceed_soon()
 
-    def on_empty(self, channel: ConsumerChannel) -> None:
-        """Give the place to the next queue."""
-        queue = channel.gets.popleft()
-        if channel.is_retired:
-            channel.continue_closing()
+    def on_counted(self, consumer: QueueConsumer, ready: int) -> None:
+        """Give the place of a turn to the next queue, unless a message is on its way."""
+        if not consumer.is_awaited:
             return
 
-        self._turns.note_answer(queue, has_more=False)
-        self._keep_if_unused(channel)
-        self._proceed_soon()
+        self._turns.note_count(consumer.queue, ready)
+        if ready and self._now() - consumer.credited_at < _LONGEST_TURN:
+            self._await_delivery(consumer, has_more=consumer.has_more or ready > 1)
+        else:
+            consumer.is_turn = False
+            self._stop_awaiting(consumer, has_more=False)
+            self._proceed_soon()
+
+    def _await_delivery(self, consumer: QueueConsumer, *, has_more: bool) -> None:
+        consumer.has_more = has_more
+        consumer.timer = self._loop.later(_RECOUNT_AFTER, partial(consumer.channel.count, consumer))
+
+    def _stop_awaiting(self, consumer: QueueConsumer, *, has_more: bool) -> None:
+        consumer.is_awaited = False
+        self._loop.forget(consumer.timer)
+        self._turns.note_answer(consumer.queue, has_more=has_more)
 
     def on_started(self, consumer: QueueConsumer) -> None:
         """Report that a refused queue can be read now."""
@@ -351,8 +433,9 @@ class RabbitSubscription:
         if refusal and not is_expected:
             self._on_refused(QueueName(refused_name(refusal)), refusal)
         elif is_missing(error) and not is_expected:
-            self._stop_consuming(channel.queues())
-            for queue in channel.queues():
+            named = {queue for queue in channel.queues() if f"'{queue}'" in str(error)}
+            self._stop_consuming(missing := named or channel.queues())
+            for queue in missing:
                 self.lookups.look_up(queue, f'the broker did not find "{queue}"')
 
         if has_lost_deliveries or not (is_expected or refusal or is_missing(error)):
@@ -402,13 +485,21 @@ class RabbitSubscription:
             would_overtake = (
                 self._window.in_order and consumer.queue in self._pool.returning_queues()
             )
-            if would_overtake or not self._turns.keeps(consumer, self._room()):
+            is_kept = not would_overtake and self._turns.keeps(consumer, self._room())
+            if is_kept and not (channel.is_shared and self._leaves_shared(consumer)):
+                consumer.is_turn = False
+            else:
                 channel.cancel(consumer)
                 self._turns.end_turn(consumer)
 
         channel.send_acks(self._now())
         self._replace_oversized([channel])
         self._keep_if_unused(channel)
+
+    def _leaves_shared(self, consumer: QueueConsumer) -> bool:
+        """Return whether a consumer that is in use should give way to a separate one."""
+        has_neighbours = len(consumer.channel.consumers) > 1
+        return has_neighbours and self._pool.allows_separate(self._connection, len(self._passed))
 
     def _room(self) -> Room:
         buffered = sum(map(len, self._buffered.values()))
@@ -431,8 +522,7 @@ class RabbitSubscription:
         if self._connection is None or not self._connection.is_open:
             return
 
-        # A queue is not asked while messages return to it: later ones would overtake them.
-        closed = self._pool.returning_queues()
+        closed = self._pool.closed_queues()
         if not self._window.singly:
             closed |= self._buffered.keys()
 
@@ -440,11 +530,11 @@ class RabbitSubscription:
         room = self._room()
         for queue, prefetch in self._turns.requests(room, closed, now):
             replaced = self._turns.replaced_consumers(queue, room)
-            channel = self._pool.take(self._connection)
-            if prefetch == GET:
-                channel.get(queue)
+            channel = self._channel_for(queue, now)
+            tag = f"{self._name}:{next(self._serials)}"
+            if prefetch == TURN:
+                self._take_turn(channel, queue, tag, now)
             else:
-                tag = f"{self._name}:{next(self._serials)}"
                 self._turns.consumers[queue].append(channel.consume(queue, tag, prefetch, now))
 
             for consumer in replaced:
@@ -452,6 +542,13 @@ class RabbitSubscription:
 
         if self._turns.expects_unused_credit(room):
             self._review_in(FILLED_WITHIN)
+
+    def _take_turn(self, channel: ConsumerChannel, queue: QueueName, tag: str, now: float) -> None:
+        counts = self._turns.begin_turn(queue)
+        consumer = channel.take_turn(queue, tag, now, counts=counts)
+        self._turns.consumers[queue].append(consumer)
+        if not counts:
+            self._await_delivery(consumer, has_more=True)
 
     def _pass_on(self) -> None:
         """Pass on buffered deliveries, their queues in turns; return those that wait too long."""
@@ -481,18 +578,28 @@ class RabbitSubscription:
     def _return_late(self) -> None:
         kept = KEPT_SINGLY if self._window.singly else KEPT
         late = self._now() - kept
-        for queue, waiting in list(self._buffered.items()):
-            if waiting[0].arrived_at <= late:
-                # Its idle consumers would get the message again.
-                consumers = self._turns.consumers.get(queue, ())
-                idle = [consumer.channel for consumer in consumers if not consumer.channel.passed]
-                for channel in (waiting[0].channel, *idle):
-                    self._retire(channel)
-                self._turns.note_exhausted(queue)
+        for queue in list(self._buffered):
+            # A close for an earlier queue may have taken the deliveries of this one.
+            if (waiting := self._buffered.get(queue)) and waiting[0].arrived_at <= late:
+                self._return(queue, waiting[0].channel)
 
         if self._buffered:
-            oldest = min(waiting[0].arrived_at for waiting in self._buffered.values())
-            self._review_in(min(FILLED_WITHIN, oldest - late))
+            waits = (waiting[0].arrived_at - late for waiting in self._buffered.values())
+            self._review_in(min([FILLED_WITHIN, *(wait for wait in waits if wait > 0)]))
+
+    def _return(self, queue: QueueName, channel: ConsumerChannel) -> None:
+        """Return the buffered deliveries of a channel."""
+        # Until it can close, its other queues are served, and the delivery may still get a place.
+        if channel.is_shared and channel.passed and self._window.singly:
+            self._note_blocked(channel)
+            return
+
+        # The idle consumers of the queue would get the message again.
+        consumers = self._turns.consumers.get(queue, ())
+        idle = [consumer.channel for consumer in consumers if not consumer.channel.passed]
+        for returning in (channel, *idle):
+            self._retire(returning)
+        self._turns.note_exhausted(queue)
 
     def _review_in(self, seconds: float) -> None:
         def review() -> None:

@@ -1,8 +1,8 @@
 """Moves connections away from a node that is cut off from the majority of its cluster.
 
 With Khepri such a node keeps its connections and its heartbeats, but delivers and confirms nothing.
-So each node in use regularly gets an empty message for `MAJORITY`, a quorum queue that drops it.
-Only a node of the majority can confirm that message.
+So each node in use regularly gets an empty message for `MAJORITY`, a quorum queue in which it
+expires at once. Only a node of the majority can confirm that message.
 
 A move makes running calls run again, so silence alone is no reason for one: the cluster may be
 slow, or have no majority at all. A silent node is only a suspect. All nodes then get a message in
@@ -29,8 +29,9 @@ from flowctl.broker.rabbit.channel_script import (
     declare_exchange,
     declare_queue,
 )
-from flowctl.broker.rabbit.connection import RabbitConnection, refusal_of
+from flowctl.broker.rabbit.connection import RabbitConnection, is_other, refusal_of
 from flowctl.broker.rabbit.loop import Loop
+from flowctl.broker.rabbit.topology import Topology
 
 INTERVAL = 10.0
 """Seconds between checks, and for which a probe waits for its confirm."""
@@ -54,7 +55,8 @@ class MajorityWatch:
 
     Nodes are numbered as in the URL, and `order` is the list in which all connections try them.
     Probes use the connection for `publishing`, because an alarm would block any other. For further
-    nodes, `connect` returns a separate connection.
+    nodes, `connect` returns a separate connection. A process that has declared other queues also
+    makes sure that the queue for probes has its arguments.
     """
 
     def __init__(
@@ -65,15 +67,17 @@ class MajorityWatch:
         links: Callable[[], Iterable[RabbitConnection]],
         publishing: RabbitConnection,
         connect: Callable[[int], RabbitConnection],
-        by_network: bool,
+        topology: Topology,
     ) -> None:
         self._loop = loop
         self._order = order
         self._links = links
         self._publishing = publishing
         self._connect = connect
-        self._exchange = PROBE if by_network else ""
-        self._may_declare = not by_network
+        self._topology = topology
+        self._exchange = PROBE if topology.by_network else ""
+        self._may_declare = not topology.by_network
+        self._has_declared = False
         self.separate: dict[int, RabbitConnection] = {}
         """Its own connections by node; the broker object closes them after `stop`."""
         self._suspects: set[int] = set()
@@ -138,6 +142,7 @@ class MajorityWatch:
     def _on_answer(
         self, node: int, connection: Any, answer: _Answer | None, error: Exception | None
     ) -> None:
+        is_missing = answer is _Answer.NO_QUEUE or isinstance(error, ChannelClosedByBroker)
         if answer is _Answer.CONFIRMED:
             self._confirming.add(node)
             self._suspects.discard(node)
@@ -145,15 +150,25 @@ class MajorityWatch:
             # This account sends nothing, and the broker would log each further refusal.
             self.stop()
             self._close_separate(keep=set())
-        elif answer is _Answer.NO_QUEUE or isinstance(error, ChannelClosedByBroker):
+            return
+        elif is_missing and not self._may_declare:
             self._suspects.discard(node)
-            if self._may_declare and connection.is_open:
-                ScriptRunner(connection, _declare(), self._on_declared)
 
-    def _on_declared(self, _value: None, error: Exception | None) -> None:
-        if error is not None:
-            _log.debug("cannot declare %s: %s", MAJORITY, error)
-            self._may_declare = not refusal_of(error)
+        # A node that is cut off cannot declare the queue, so it stays a suspect meanwhile.
+        is_unchecked = bool(self._topology.specs) and not self._has_declared
+        if (is_missing or is_unchecked) and self._may_declare and connection.is_open:
+            self._has_declared = True
+            ScriptRunner(connection, _declare(), partial(self._on_declared, node))
+
+    def _on_declared(self, node: int, _value: None, error: Exception | None) -> None:
+        if error is None:
+            return
+
+        _log.debug("cannot declare %s: %s", MAJORITY, error)
+        self._has_declared = False
+        self._may_declare = not refusal_of(error)
+        if isinstance(error, ChannelClosedByBroker):  # such as for the limit of queues
+            self._suspects.discard(node)
 
     def _close_separate(self, keep: set[int]) -> None:
         for node in self.separate.keys() - keep:
@@ -181,5 +196,12 @@ def _probe(exchange: str) -> Script[_Answer]:
 
 def _declare() -> Script[None]:
     yield declare_exchange(PROBE, "direct")
-    yield declare_queue(MAJORITY, MAJORITY_ARGUMENTS)
+    try:
+        yield declare_queue(MAJORITY, MAJORITY_ARGUMENTS)
+    except ChannelClosedByBroker as error:
+        if not is_other(error):
+            raise
+        # That of release 0.9.0 drops by an overflow, which a policy can override.
+        yield lambda channel, callback: channel.queue_delete(MAJORITY, callback=callback)
+        yield declare_queue(MAJORITY, MAJORITY_ARGUMENTS)
     yield bind(MAJORITY, PROBE, MAJORITY)

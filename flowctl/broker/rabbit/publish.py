@@ -7,22 +7,27 @@ their batch.
 
 Each publish has the flag `mandatory`, so that the broker returns a message that reaches no queue.
 
+The broker reveals its limit of size by closing the channel. From then on, a larger message is
+shrunk in a separate thread when its turn has come. Later messages wait, so that all keep the order.
+
 With `clock.is_patient`, as in daemons, a caller waits for its whole timeout. The batch of any other
 caller waits only until the outage is `BRIDGED` seconds old. After that, the batch causes one
 attempt to connect, and fails with that attempt.
 """
 
 import copy
+import logging
 from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from math import inf
+from threading import Thread
 from typing import Any, NamedTuple
 
 from pika import BasicProperties
 
 from flowctl.base.clock import Clock, SystemClock, is_patient
-from flowctl.broker.base import BRIDGED
+from flowctl.broker.base import BRIDGED, Shrink
 from flowctl.broker.properties import PREFIX, check_short, encode_all, salvage, to_properties
 from flowctl.broker.rabbit.amqp.codec import (
     Confirm,
@@ -46,7 +51,8 @@ from flowctl.broker.rabbit.topology import Topology
 from flowctl.broker.rabbit.window import UnconfirmedPublishes
 from flowctl.errors import BrokerUnavailable, FlowError, PublishFailed
 from flowctl.model.addresses import QueueName
-from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.values import MAX_SENT
 
 WINDOW = 512
 """Maximum unconfirmed messages."""
@@ -68,6 +74,8 @@ ELECTION = 15.0
 """Seconds after a lost connection in which refused messages are repeated instead of reported."""
 RENEWAL_INTERVAL = 5.0
 """Seconds between replacements of the channel at other times: the queue is probably just full."""
+
+_log = logging.getLogger(__name__)
 
 
 class PublishBatch:
@@ -147,6 +155,7 @@ class PendingMessage:
         "exchange",
         "header",
         "id",
+        "outgoing",
         "properties",
         "queue",
         "returned",
@@ -158,7 +167,10 @@ class PendingMessage:
         message_id: str,
         properties: BasicProperties | dict[str, Any],
         body: bytes,
+        outgoing: Outgoing | None = None,
     ) -> None:
+        self.outgoing = outgoing
+        """None for a copy of a message that the broker has accepted before."""
         self.queue = queue
         self.id = message_id
         self.properties = properties
@@ -172,6 +184,12 @@ class PendingMessage:
     def dead(self) -> bool:
         """Whether its caller no longer waits for it."""
         return self.batch.future.done()
+
+    def replace(self, message: Message) -> None:
+        """Give it the content of a message with the same ID."""
+        self.properties = to_properties(message)
+        self.body = message.body
+        self.header = header_of(self.properties)
 
     def repeat(self) -> None:
         """Flag it as possibly published before."""
@@ -195,7 +213,14 @@ class PendingMessage:
 class Publisher:
     """Publishes batches over one connection."""
 
-    def __init__(self, loop: Loop, link: RabbitConnection, topology: Topology) -> None:
+    _size_limit = MAX_SENT
+    """The largest body that this connection takes, as far as that is known."""
+    _is_shrinking = False
+
+    def __init__(
+        self, loop: Loop, link: RabbitConnection, topology: Topology, shrink: Shrink | None = None
+    ) -> None:
+        self._shrink = shrink
         self._loop = loop
         self._link = link
         self._topology = topology
@@ -355,6 +380,7 @@ class Publisher:
         # Messages sent during an alarm are processed after it, although their sender got an error.
         # So a probe goes first, which makes the broker announce an alarm.
         self._accepted = False
+        self._size_limit = MAX_SENT
         probe = publish_probe(by_network=self._topology.by_network)
         ScriptRunner(connection, probe, lambda _value, _error: self._on_accepted(connection))
         connection.channel(on_open_callback=self._on_channel)
@@ -411,10 +437,16 @@ class Publisher:
         if refusal := refusal_of(error):
             self._deny(refusal)
         elif (limit := size_limit(str(error))) is not None:
-            self._refuse(lambda message: len(message.body) > limit, "too large")
+            self._note_size_limit(limit)
         elif self._topology.by_network and is_missing(error):  # a network without queues has none
             self._refuse(lambda message: f"'{message.exchange}'" in str(error), "unroutable")
         self._loop.later(_REOPEN, lambda: self._reopen(channel.connection))
+
+    def _note_size_limit(self, limit: int) -> None:
+        self._size_limit = limit
+        for message in self._waiting:
+            if len(message.body) > limit:  # so no write of it has had an effect
+                message.batch.unanswered.pop(message.id, None)
 
     def _deny(self, text: str) -> None:
         """Fail the messages for the exchange that the broker refused: retrying does not help."""
@@ -450,11 +482,39 @@ class Publisher:
             message = self._waiting[0]
             if (is_alive := not message.dead) and not self._window.room(len(message.body)):
                 break
+            if is_alive and len(message.body) > self._size_limit:
+                self._begin_shrinking(message)
+                break
             self._waiting.popleft()
             self._waiting_bytes -= len(message.body)
             if is_alive:
                 self._send(message)
         self._emit()
+
+    def _begin_shrinking(self, pending: PendingMessage) -> None:
+        if self._is_shrinking:
+            return
+
+        def shrink(limit: int) -> None:
+            message = None
+            try:
+                if self._shrink and pending.outgoing:
+                    message = self._shrink(pending.outgoing, limit)
+            except Exception as error:  # noqa: BLE001 - its sender gets the refusal
+                _log.warning("cannot store message %s, which is too large: %s", pending.id, error)
+            self._loop.call(lambda: self._on_shrunk(pending, message, limit))
+
+        self._is_shrinking = True
+        Thread(target=shrink, args=(self._size_limit,), name="shrink", daemon=True).start()
+
+    def _on_shrunk(self, pending: PendingMessage, message: Message | None, limit: int) -> None:
+        self._is_shrinking = False
+        if message is None or len(message.body) > limit:
+            self._refuse(lambda waiting: waiting is pending, "too large")
+        elif pending in self._waiting:
+            self._waiting_bytes -= len(pending.body) - len(message.body)
+            pending.replace(message)
+        self._pump()
 
     def _send(self, message: PendingMessage) -> None:
         if not self._watching:
@@ -552,7 +612,9 @@ def encode_messages(messages: Sequence[Outgoing]) -> tuple[list[PendingMessage],
 def _pending_message(outgoing: Outgoing) -> PendingMessage:
     message = outgoing.message
     check_short("queue", outgoing.queue)
-    return PendingMessage(outgoing.queue, message.id, to_properties(message), message.body)
+    return PendingMessage(
+        outgoing.queue, message.id, to_properties(message), message.body, outgoing
+    )
 
 
 class ChannelRenewal[T]:

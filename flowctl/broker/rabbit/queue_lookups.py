@@ -19,7 +19,7 @@ MISSING_PAUSE = 2.0
 """Seconds between checks for a missing queue."""
 REFUSED_PAUSE = 15.0
 """Seconds between attempts to consume a queue that this user may not read."""
-_AT_ONCE = 16
+_AT_ONCE = 4
 """Each check needs a channel, and a server allows only so many."""
 
 

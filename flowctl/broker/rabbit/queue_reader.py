@@ -7,7 +7,7 @@ Consumers are ten times as fast as single gets. They obey the invariant of `cons
 they stay until their channel closes, which returns their messages. Three rules keep the order:
 
 - Only the newest consumer has credit, so each consumer holds later messages than the one before.
-- A closed channel returns the messages of its consumers in their order, if it has few enough.
+- A closed channel returns the messages of its consumers in their order, if it has at most 32.
 - A quorum queue keeps returned messages in a separate list before the others, and appends to that
   list. So the list is fetched completely, which is up to the first message without the flag.
 """
@@ -39,8 +39,6 @@ from flowctl.model.addresses import QueueName
 
 MAX_FETCHED = 2000
 """Maximum prefetch of one consumer: quorum queues may not grant more."""
-MAX_CONSUMERS = 32
-"""Maximum consumers of a channel: a queue sorts only so many when it takes their messages back."""
 SILENCE = 0.5
 """Seconds without a message after which the queue is asked whether it has any."""
 _MAX_SILENCES = 20
@@ -55,6 +53,11 @@ class _Holder:
     channel: Any
     consumers: int = 0
     messages: int = 0
+
+    @property
+    def is_full(self) -> bool:
+        """Whether it may get no further consumer."""
+        return bool(self.consumers >= self.channel.connection.limits.consumers)
 
 
 class QueueReader:
@@ -131,7 +134,7 @@ class QueueReader:
     def _add_consumer(self, prefetch: int) -> Script[None]:
         if not self._holders:
             yield self._add_holder
-        elif self._holders[-1].consumers == MAX_CONSUMERS:
+        elif self._holders[-1].is_full:
             yield leave_channel
             yield self._add_holder
 

@@ -7,7 +7,9 @@ If calls take time, messages are fetched singly, so that each can be returned on
 
 - With a place for each queue of the rotation, each gets a further consumer with a prefetch of 1.
   So a steady task costs only its acknowledgements.
-- With fewer places, the queues take turns by `basic.get`, whose answer counts the rest.
+- With fewer places, the queues take turns. A *turn* is a consumer for one message, after a count of
+  the queue unless that was long just now. If the queue is empty, the place goes to the next one,
+  and the consumer stays to watch.
 - If it is another queue's turn, a consumer ends with its call, and its queue goes to the back.
 
 Otherwise a queue gets a consumer for all places that the others leave, or for its equal share. The
@@ -23,20 +25,22 @@ from typing import NamedTuple
 from flowctl.broker.rabbit.consumer_channel import QueueConsumer
 from flowctl.model.addresses import QueueName
 
-GET = 0
-"""The `prefetch` of a `Request` for a `basic.get`."""
+TURN = 0
+"""The `prefetch` of a `Request` for a turn."""
 MAX_PREFETCH = 2000
 """Maximum prefetch of one consumer: quorum queues may not grant more."""
 FILLED_WITHIN = 0.05
 """Seconds for which new credit of a large consumer is expected to be used."""
 _MAX_IDLE = 4
-"""Consumers with a prefetch of 1 that a queue keeps after a burst; each has a channel."""
+"""Consumers with a prefetch of 1 that a queue keeps after a burst."""
+_COUNTED_AFTER = 4
+"""A queue is counted again when its turns have taken this fraction of the counted messages."""
 _SMALL = 32
 """A consumer with less than this fraction of the prefetch of its queue is not worth its channel."""
 
 
 class Request(NamedTuple):
-    """A consumer to start, or a `GET`."""
+    """A consumer to start, or a `TURN`."""
 
     queue: QueueName
     prefetch: int
@@ -68,7 +72,9 @@ class Turns:
         self.rotation: dict[QueueName, None] = {}
         """In the order of their next turn."""
         self._unwatched: dict[QueueName, None] = {}
-        self._with_get: set[QueueName] = set()
+        self._in_turn: set[QueueName] = set()
+        self._uncounted: dict[QueueName, int] = {}
+        """How many further turns of a queue need no count."""
 
     def add(self, queue: QueueName) -> None:
         """Add a queue that exists."""
@@ -77,9 +83,9 @@ class Turns:
 
     def remove(self, queue: QueueName) -> None:
         """Remove a queue, if it is known."""
-        for by_queue in (self.consumers, self.rotation, self._unwatched):
+        for by_queue in (self.consumers, self.rotation, self._unwatched, self._uncounted):
             by_queue.pop(queue, None)
-        self._with_get.discard(queue)
+        self._in_turn.discard(queue)
 
     def note_exhausted(self, queue: QueueName) -> None:
         """Note that a consumer of a queue has used up its credit."""
@@ -87,9 +93,19 @@ class Turns:
             self.rotation.setdefault(queue)
             self._unwatched.pop(queue, None)
 
+    def note_count(self, queue: QueueName, ready: int) -> None:
+        """Note how many messages a queue has."""
+        self._uncounted[queue] = ready // _COUNTED_AFTER
+
+    def begin_turn(self, queue: QueueName) -> bool:
+        """Note a turn of a queue; return whether it must count the queue."""
+        left = self._uncounted.get(queue, 0)
+        self._uncounted[queue] = max(0, left - 1)
+        return not left
+
     def note_answer(self, queue: QueueName, *, has_more: bool) -> None:
-        """Note the answer to a `GET`."""
-        self._with_get.discard(queue)
+        """Note that a turn has delivered its message, or will deliver none."""
+        self._in_turn.discard(queue)
         if has_more and queue in self.consumers:
             self.rotation.setdefault(queue)
         self._watch_unless_served(queue)
@@ -102,7 +118,7 @@ class Turns:
             self._watch_unless_served(queue)
 
     def _watch_unless_served(self, queue: QueueName) -> None:
-        is_served = queue in self.rotation or queue in self._with_get
+        is_served = queue in self.rotation or queue in self._in_turn
         if queue in self.consumers and not (is_served or self._credit(queue)):
             self._unwatched.setdefault(queue)
 
@@ -110,9 +126,10 @@ class Turns:
         """Return whether a consumer whose calls have all ended gets credit again."""
         queue = consumer.queue
         granted = self._granted(queue)
-        if room.free <= 0 or granted > room.prefetch:
+        is_known = consumer in self.consumers.get(queue, ())
+        if not is_known or room.free <= 0 or granted > room.prefetch:
             return False
-        if room.in_order and (self._credit(queue) or queue in self._with_get):
+        if room.in_order and (self._credit(queue) or queue in self._in_turn):
             return False
         if not room.singly:
             return consumer.prefetch >= granted // _SMALL
@@ -120,8 +137,11 @@ class Turns:
         if self._credit(queue) >= _MAX_IDLE:
             return False
 
-        mark = self._mark_of(queue)
         rivals = self.rotation.keys() - {queue}
+        if consumer.is_turn:
+            return not rivals
+
+        mark = self._mark_of(queue)
         return consumer.prefetch == 1 and all(mark < self._mark_of(rival) for rival in rivals)
 
     def end_turn(self, consumer: QueueConsumer) -> None:
@@ -150,7 +170,7 @@ class Turns:
 
         waiting = [queue for queue in self.rotation if queue not in closed]
         if room.singly:
-            return watches + self._take_turns(waiting, room.free - len(self._with_get))
+            return watches + self._take_turns(waiting, room.free - len(self._in_turn))
         if room.passed < room.prefetch and waiting:
             return watches + self._share_out(waiting, room, now)
         return watches
@@ -169,9 +189,9 @@ class Turns:
         requests = []
         for queue in waiting[: max(0, free)]:
             del self.rotation[queue]
-            if free < len(waiting) or self._with_get:
-                self._with_get.add(queue)
-                requests.append(Request(queue, GET))
+            if free < len(waiting) or self._in_turn:
+                self._in_turn.add(queue)
+                requests.append(Request(queue, TURN))
             else:
                 # Doubling fills many places in few round trips, and wastes few consumers.
                 count = min(len(self.consumers[queue]), free // (2 * len(waiting)))
@@ -219,6 +239,10 @@ class Turns:
         """Return whether a queue may get more when the credit of another has stayed unused."""
         has_place = room.free > max(0, room.prefetch // _SMALL - 1)
         return has_place and bool(self.rotation) and not room.singly
+
+    def is_redundant(self, consumer: QueueConsumer) -> bool:
+        """Return whether another consumer watches its queue."""
+        return self._credit(consumer.queue) > max(0, consumer.credit)
 
     def _granted(self, queue: QueueName) -> int:
         return sum(consumer.prefetch for consumer in self.consumers.get(queue, ()))

@@ -31,6 +31,7 @@ from flowctl.portable.formats.references import (
     Reference,
     inline_json,
     inline_reference,
+    is_reference,
     json_reference,
     new_value_id,
     substitute,
@@ -54,8 +55,9 @@ _COMPACT: dict[str, Any] = {"allow_nan": False, "ensure_ascii": False, "separato
 class ValueWriter:
     """Writes one value; without a folder, all of it is in the body. Files are named by their ID."""
 
-    def __init__(self, folder: str = "", owner: str = "") -> None:
+    def __init__(self, folder: str = "", owner: str = "", *, limit: int = LARGE) -> None:
         self._folder = folder
+        self._limit = limit
         self._owner = owner
         self._encode: Callable[[Any], str] = partial(
             dump_as_written, default=self._reference, **_COMPACT
@@ -65,7 +67,7 @@ class ValueWriter:
         self._paths: list[str] = []
 
     def dump(self, value: Any, body: bytes | None = None) -> bytes:
-        """Return the JSON of a value, at most `LARGE` bytes; `body` is its plain JSON, if known.
+        """Return the JSON of a value, at most `limit` bytes; `body` is its plain JSON, if known.
 
         Raises:
             TypeError, ValueError: it cannot be sent. No file is left.
@@ -73,7 +75,7 @@ class ValueWriter:
         """
         try:
             body = body or self._encode(value).encode()
-            if len(body) <= LARGE or not self._folder:
+            if len(body) <= self._limit or not self._folder:
                 return body
             return self._encode(self._shrink(value, body, 0)).encode()
         except BaseException:
@@ -103,13 +105,15 @@ class ValueWriter:
         """Return the JSON of the members of a large value to store; none if it is stored whole."""
         if not isinstance(value, DICTS) or len(value) > _MOST_MEMBERS or depth >= 3:
             return {}
+        if is_reference(value):  # readers need its `data` as a text
+            return {}
 
         large = {key: text for key, text in self._members(value).items() if len(text) > SMALL}
         large.pop(UNSET, None)  # readers remove it only as a list
         rest = len(body) - sum(map(len, large.values()))
 
-        # What stays may take a quarter of `LARGE`, divided by 16 for each level of nesting.
-        is_enough = len(large) <= _MOST_STORED_MEMBERS and rest <= LARGE // 4 >> 4 * depth
+        # What stays may take a quarter of the limit, divided by 16 for each level of nesting.
+        is_enough = len(large) <= _MOST_STORED_MEMBERS and rest <= self._limit // 4 >> 4 * depth
         return large if is_enough else {}
 
     def _members(self, value: Mapping[Any, Any]) -> dict[Any, bytes]:

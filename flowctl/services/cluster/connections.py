@@ -2,9 +2,11 @@
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from math import ceil
 
 from flowctl.base.config.addresses import nodes_of
 from flowctl.base.text.formatting import plural
+from flowctl.model.addresses import processor_of, reference_to, resolve_reference
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
@@ -17,11 +19,14 @@ from flowctl.state.backends.connections import (
     TOO_MANY_REMEDY,
     of_daemons,
 )
+lazy from flowctl.broker.rabbit.amqp.channel_limits import MAX_CONSUMERS
 lazy from flowctl.broker.rabbit.management.management import RabbitAccounts
 lazy from flowctl.services.queues import queues
 
 AT_BROKER = 3
 """Connections of a process to RabbitMQ: for publishing, consuming and administration."""
+_CHANNELS = 4
+"""Channels of a process besides those of consumers: to publish, reply, probe and administer."""
 _TIMEOUT = 5.0
 
 
@@ -74,12 +79,13 @@ def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Findin
 
 
 def at_broker(control: Control, management: str) -> Iterator[Finding]:
-    """Compare the need with each limit of the virtual host; there is a remedy if it is too low.
+    """Compare the need with the limits of RabbitMQ; there is a remedy if one is too low.
 
     Raises:
         Unavailable: the management API does not answer, or refuses this user.
     """
-    limits = RabbitAccounts(control.settings.broker, management, _TIMEOUT).limits()
+    accounts = RabbitAccounts(control.settings.broker, management, _TIMEOUT)
+    limits = accounts.limits()
     fleet = control.store.fleet.snapshot()
     has_several_nodes = len(nodes_of(control.settings.broker)) > 1
     needs = {
@@ -93,6 +99,23 @@ def at_broker(control: Control, management: str) -> Iterator[Finding]:
             text = f"up to {needed} {noun} are needed at RabbitMQ; max-{noun} allows {limit}"
             remedy = "raise the limit: rabbitmqctl set_vhost_limits" if needed > limit else ""
             yield Finding("limits", Severity.NOTICE if remedy else Severity.OK, text, remedy)
+
+    if (limit := accounts.channel_limit()) is not None:
+        needed = _least_channels(control, fleet)
+        text = f"at least {needed} channels are needed at RabbitMQ; max-channels allows {limit}"
+        remedy = "raise the limit: rabbitmqctl set_user_limits" if needed > limit else ""
+        yield Finding("limits", Severity.NOTICE if remedy else Severity.OK, text, remedy)
+
+
+def _least_channels(control: Control, fleet: Fleet) -> int:
+    """Return the channels of the present daemons and one command, if all consumers share them."""
+    rows = (row for row in queues.rows_of(control) if row.role in ("socket", "plug"))
+    ends = (resolve_reference(row.network, reference_to(row.target or row.owner)) for row in rows)
+    inputs = Counter((network, processor_of(socket)) for network, socket in ends)
+    consumers = (inputs[one.network, one.processor] + one.executors for one in fleet.workers)
+
+    processes = len(fleet.workers) + _agents(fleet) + 2
+    return _CHANNELS * processes + sum(ceil(count / MAX_CONSUMERS) for count in consumers)
 
 
 def most_workers(fleet: Fleet, planned: Sequence[NetworkSpec] = ()) -> int:

@@ -47,12 +47,15 @@ _BIG = struct.Struct(">q")
 _FLAGS = struct.Struct(">H")
 _ACK_FRAME = struct.Struct(">BHLLQBB")
 _BASIC = 60
+_DECLARE_METHOD = 0x0032000A
+_CONSUME_METHOD = 0x003C0014
+_CANCEL_METHOD = 0x003C001E
 _PUBLISH_METHOD = 0x003C0028
 _RETURN_METHOD = 0x003C0032
 _ACK_METHOD = 0x003C0050
 _NACK_METHOD = 0x003C0078
 _DELIVER_METHOD = 0x003C003C
-_GET_OK_METHOD = 0x003C0047
+_NO_ARGUMENTS = bytes(4)
 _SHORTS = [bytes([size]) for size in range(256)]
 
 
@@ -61,15 +64,12 @@ class Delivered(Struct, frozen=True):
 
     channel: int
     consumer: str
-    """Empty for the answer to a `basic.get`."""
     number: int
     redelivered: bool
     properties: dict[str, Any]
     body: bytes
     place: bytes = b""
     """The exchange and the routing key that it was published with."""
-    remaining: int = 0
-    """For the answer to a `basic.get`: the ready messages that are still in its queue."""
 
     @property
     def routing_key(self) -> str:
@@ -161,6 +161,26 @@ def encode_acks(channel: int, upto: int, alone: Iterable[int]) -> bytes:
             for number, multiple in chosen
         ]
     )
+
+
+def encode_count(channel: int, queue: str) -> bytes:
+    """Return the frame of a passive declaration, whose answer has the length of a queue."""
+    return _method(channel, _DECLARE_METHOD, b"\0\0" + _short(queue) + b"\1" + _NO_ARGUMENTS)
+
+
+def encode_consume(channel: int, queue: str, tag: str, *, nowait: bool) -> bytes:
+    """Return the frame that starts a consumer; with `nowait`, the broker does not confirm it."""
+    names = _short(queue) + _short(tag)
+    return _method(channel, _CONSUME_METHOD, b"\0\0" + names + _SHORTS[nowait << 3] + _NO_ARGUMENTS)
+
+
+def encode_cancel(channel: int, tag: str) -> bytes:
+    """Return the frame that cancels a consumer, without a confirmation."""
+    return _method(channel, _CANCEL_METHOD, _short(tag) + b"\1")
+
+
+def _method(channel: int, method: int, arguments: bytes) -> bytes:
+    return _METHOD.pack(1, channel, len(arguments) + 4, method) + arguments + END
 
 
 def _short(text: str) -> bytes:
@@ -308,7 +328,7 @@ class Contents:
         kind, channel, _ = _FRAME.unpack_from(data, at)
         if kind == 1 and end - at >= _METHOD.size:
             method = _METHOD.unpack_from(data, at)[3]
-            if method not in (_DELIVER_METHOD, _RETURN_METHOD, _GET_OK_METHOD):
+            if method not in (_DELIVER_METHOD, _RETURN_METHOD):
                 return False
             self._begun[channel] = _Begun(method, data[at + _METHOD.size : end - 1])
             return True
@@ -352,8 +372,7 @@ class _Begun:
                 channel, str(decode_short_string(self.arguments, at)[0]), self.properties
             )
 
-        is_get = self.method == _GET_OK_METHOD
-        consumer, at = ("", 0) if is_get else decode_short_string(self.arguments, 0)
+        consumer, at = decode_short_string(self.arguments, 0)
         number, redelivered = _NUMBER.unpack_from(self.arguments, at)
         return Delivered(
             channel,
@@ -363,5 +382,4 @@ class _Begun:
             self.properties,
             b"".join(self.parts),
             self.arguments[at + _NUMBER.size :],
-            _SIZE.unpack(self.arguments[-_SIZE.size :])[0] if is_get else 0,
         )

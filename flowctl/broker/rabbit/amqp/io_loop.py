@@ -122,6 +122,10 @@ class IOLoop:
             return
         timer.callback = None
         self._cancelled += 1
+        while self._timers and self._timers[0][2].callback is None:  # it would wake the loop
+            heappop(self._timers)
+            self._cancelled -= 1
+
         if self._cancelled > max(MAX_CANCELLED, len(self._timers) // 2):
             self._timers = [entry for entry in self._timers if entry[2].callback is not None]
             heapify(self._timers)

@@ -16,6 +16,7 @@ from pika.adapters.utils.nbio_interface import AbstractStreamProtocol
 from pika.adapters.utils.selector_ioloop_adapter import SelectorIOServicesAdapter
 from pika.exceptions import AMQPConnectionError
 
+from flowctl.broker.rabbit.amqp.channel_limits import ChannelLimits
 from flowctl.broker.rabbit.amqp.codec import (
     Confirm,
     Contents,
@@ -38,13 +39,23 @@ OnConfirm = Callable[[Confirm], None]
 class Connection(SelectConnection):
     """A connection to RabbitMQ; contents are passed to the reader of their channel."""
 
-    def __init__(self, parameters: URLParameters, io: Any, **callbacks: Any) -> None:
+    def __init__(
+        self, parameters: URLParameters, io: Any, limits: ChannelLimits, **callbacks: Any
+    ) -> None:
+        self.limits = limits
+        self.granted_channels = 0
+        """How many channels were open at the last request for one."""
         self.readers: dict[int, OnContent] = {}
         """Reader of the contents by channel; those of other channels are dropped."""
         self.confirmed: dict[int, OnConfirm] = {}
         """Reader of the confirms by channel; pika gets those of other channels."""
         self.services = Services(io, self.readers, self.confirmed, self._count_received)
         super().__init__(parameters, custom_ioloop=self.services, **callbacks)
+
+    def channel(self, channel_number: int | None = None, on_open_callback: Any = None) -> Any:
+        """Open a channel."""
+        self.granted_channels = sum(channel.is_open for channel in self._channels.values())
+        return super().channel(channel_number, on_open_callback)
 
     def read(
         self, channel: Any, on_content: OnContent, on_confirm: OnConfirm | None = None
@@ -71,9 +82,14 @@ class Connection(SelectConnection):
         return int(self.params.frame_max) - 8
 
     @property
+    def usable_channels(self) -> int:
+        """How many channels to use; the rest of the server's limit is for those that close."""
+        return min(3 * int(self.params.channel_max) // 4, self.limits.channels)
+
+    @property
     def is_short_of_channels(self) -> bool:
-        """Whether three quarters of the channels that the server allows are in use."""
-        return 4 * len(self._channels) >= 3 * int(self.params.channel_max)
+        """Whether all usable channels are in use."""
+        return len(self._channels) >= self.usable_channels
 
     def abort(self, why: str) -> None:
         """Close the connection without notifying the broker."""

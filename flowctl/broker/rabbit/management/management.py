@@ -64,6 +64,7 @@ class RabbitAccounts:
             self._base = http._replace(netloc=http.netloc.rpartition("@")[2]).geturl().rstrip("/")
         credentials = http if http.username else amqp
         self._user = unquote(credentials.username or "guest")
+        self._broker_user = unquote(amqp.username or "guest")
         self._timeout = timeout
         self._vhost = unquote(amqp.path[1:]) or "/"
         login = http_exchange.basic(self._user, unquote(credentials.password or "guest"))
@@ -256,6 +257,12 @@ class RabbitAccounts:
         """Return the limits of the virtual host, such as `max-queues`."""
         rows = self._request("GET", "vhost-limits", self._vhost) or []
         return {name: value for row in rows for name, value in row["value"].items() if value >= 0}
+
+    def channel_limit(self) -> int | None:
+        """Return `max-channels` of the user in the broker's URL, if it has that limit."""
+        rows = self._request("GET", "user-limits", self._broker_user) or []
+        limits = (dict(row["value"]).get("max-channels", -1) for row in rows)
+        return next((limit for limit in limits if limit >= 0), None)
 
     def nodes(self) -> list[BrokerNode]:
         """Return the nodes of the cluster; the user needs the tag `monitoring`."""

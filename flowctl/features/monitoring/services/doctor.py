@@ -331,7 +331,7 @@ def _policies(control: Control, management: str) -> Iterator[Finding]:
 
 
 def _limits(control: Control, management: str) -> Iterator[Finding]:
-    """Check the limits of the virtual host, if this user can read them."""
+    """Check the limits of the virtual host and the user, if this user can read them."""
     if broker_policies.is_checkable(control, management):
         with suppress(Unavailable):
             yield from connections.at_broker(control, management)

@@ -2,7 +2,13 @@
 
 from pika import frame, spec
 
-from flowctl.broker.rabbit.amqp.codec import Confirm, encode_acks
+from flowctl.broker.rabbit.amqp.codec import (
+    Confirm,
+    encode_acks,
+    encode_cancel,
+    encode_consume,
+    encode_count,
+)
 from flowctl.broker.rabbit.amqp.wire import Stream
 
 
@@ -12,6 +18,17 @@ def test_ack_frames_match_pika() -> None:
     frames = b"".join(frame.Method(7, ack).marshal() for ack in acks)
     assert encode_acks(7, far, [far + 2, far + 5]) == frames
     assert encode_acks(7, 0, []) == b""
+
+
+def test_frames_of_consumers_match_pika() -> None:
+    def by_pika(method: object) -> bytes:
+        return frame.Method(7, method).marshal()
+
+    assert encode_count(7, "ü.q") == by_pika(spec.Queue.Declare(queue="ü.q", passive=True))
+    assert encode_cancel(7, "w:1") == by_pika(spec.Basic.Cancel("w:1", nowait=True))
+    for nowait in (False, True):
+        start = spec.Basic.Consume(queue="ü.q", consumer_tag="w:1", nowait=nowait)
+        assert encode_consume(7, "ü.q", "w:1", nowait=nowait) == by_pika(start)
 
 
 def test_confirms_are_read_where_they_are_awaited() -> None:
