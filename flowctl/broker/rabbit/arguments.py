@@ -148,7 +148,7 @@ def reconnect_ceiling(failures: int, outage: float) -> float:
 
     In the first minute of an outage it stays short, so that a restarted broker is found quickly.
     """
-    ceiling = 3.0 if outage < 60 else 10.0
+    ceiling = 3.0 if outage < 60 else 5.0
     return Backoff(0.1, ceiling).delay(failures + 1)
 
 

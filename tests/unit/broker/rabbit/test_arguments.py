@@ -47,7 +47,7 @@ def test_pauses_grow_and_stay_short_in_the_first_minute() -> None:
     assert early == sorted(early)
     assert early[0] == pytest.approx(0.1)
     assert early[-1] == 3.0
-    assert arguments.reconnect_ceiling(20, outage=61) == 10.0
+    assert arguments.reconnect_ceiling(20, outage=61) == 5.0
 
 
 def test_mismatch_reports_the_difference_and_the_remedy() -> None:
