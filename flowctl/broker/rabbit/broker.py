@@ -108,7 +108,6 @@ class RabbitBroker:
         self._subscriptions: list[RabbitSubscription] = []
         self._known_queues: set[QueueName] = set()
         self._closed = Event()
-
         self._watch = MajorityWatch(
             self._loop,
             order,

@@ -7,7 +7,7 @@ If calls take time, messages are fetched singly, so that each can be returned on
 
 - With a place for each queue of the rotation, each gets a further consumer with a prefetch of 1.
   So a steady task costs only its acknowledgements.
-- With fewer places, the queues take turns. A *turn* is a consumer for one message, after a count of
+- With fewer places, the queues take turns. Each gets a consumer for one message, after a count of
   the queue unless that was long just now. If the queue is empty, the place goes to the next one,
   and the consumer stays to watch.
 - If it is another queue's turn, a consumer ends with its call, and its queue goes to the back.
