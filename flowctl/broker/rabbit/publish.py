@@ -185,7 +185,7 @@ class PendingMessage:
         """Whether its caller no longer waits for it."""
         return self.batch.future.done()
 
-    def replace(self, message: Message) -> None:
+    def set_content(self, message: Message) -> None:
         """Give it the content of a message with the same ID."""
         self.properties = to_properties(message)
         self.body = message.body
@@ -513,7 +513,7 @@ class Publisher:
             self._refuse(lambda waiting: waiting is pending, "too large")
         elif pending in self._waiting:
             self._waiting_bytes -= len(pending.body) - len(message.body)
-            pending.replace(message)
+            pending.set_content(message)
         self._pump()
 
     def _send(self, message: PendingMessage) -> None:
