@@ -25,7 +25,14 @@ from flowctl.model.addresses import (
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows
 from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import backlog, left_queues, parking, trash, unrun_calls
+from flowctl.services.queues import (
+    backlog,
+    left_queues,
+    parking,
+    returned_consumers,
+    trash,
+    unrun_calls,
+)
 
 SEARCH_INTERVAL = 30.0
 """Seconds between searches for such queues while no network changes."""
@@ -74,7 +81,7 @@ class Parking:
         self._end_delayed(left)
 
         if searches:  # also follows the change with which a socket returns
-            count += parking.return_to_consumers(control, model.consumers.__contains__)
+            count += returned_consumers.send_parked(control, model.consumers.__contains__)
         return count
 
     def _search(self, model: CachedFlows) -> None:

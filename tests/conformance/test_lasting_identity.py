@@ -38,7 +38,7 @@ from flowctl.services.networks import (
 )
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.queues import queues
-from flowctl.services.queues.dead_letters import origin_finder
+from flowctl.services.queues.unrun_calls import origin_finder
 from flowctl.services.records import call_pages
 from flowctl.services.runs import run_cancellations
 from flowctl.services.sources.planned_code import Origin

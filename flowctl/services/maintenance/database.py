@@ -7,9 +7,10 @@ from typing import Any
 
 from flowctl.base.clock import OutageWait, during_outage
 from flowctl.errors import BrokerUnavailable, Denied, StateDenied
+from flowctl.model.addresses import is_parked
 from flowctl.services.control import Control
 from flowctl.state import schema
-lazy from flowctl.services.queues import parking
+lazy from flowctl.services.queues import parking, queues
 lazy from flowctl.services.values import collection, transfers
 
 
@@ -77,7 +78,8 @@ def migrate(control: Control) -> list[str]:
     if applied and present:
         # The scheduler does it too, but a user may retry failures before one runs.
         with suppress(BrokerUnavailable, Denied), during_outage(OutageWait.NONE):
-            parking.park_leftovers(control)
+            parking.park_outbox(control)
+            parking.park_from_broker(control, filter(is_parked, queues.every_queue(control)))
     return applied
 
 

@@ -36,7 +36,7 @@ from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
 from flowctl.services.object_names import words
 lazy from flowctl.services.access.accounts import follow_processor
-lazy from flowctl.services.queues import backlog, parking, queues
+lazy from flowctl.services.queues import backlog, queues, returned_consumers
 
 GRACE_PERIOD = timedelta(minutes=10)
 """After this time nothing in an old queue is unacknowledged.
@@ -117,7 +117,7 @@ def follow_changes(control: Control, changes: Changes) -> None:
     if changes.names or any(change.action == "remove" for change in changes.changes):
         follow_soon(control)
     if any(change.action == "add" for change in changes.changes):
-        parking.return_soon(control, changes.network)
+        returned_consumers.send_soon(control, changes.network)
     if homes := sorted({processor_of(SocketName(name)) for name in moves(changes).values()}):
         for processor in homes:
             follow_processor(control, changes.network, processor)

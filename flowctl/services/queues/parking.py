@@ -1,4 +1,4 @@
-"""Moves messages from the broker into rows (`state/calls/parked.py`), and back to their consumers.
+"""Moves messages from the broker into rows (`state/calls/parked.py`).
 
 Workers park their dead letters themselves. The broker has only the messages that it has expired,
 those whose consumer was removed, and the dead letters and the trash of 0.9.0.
@@ -7,17 +7,17 @@ The broker deletes a message after its row is committed. After a crash between t
 is parked a second time, which changes nothing.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
 from flowctl.base.failpoints import reach
-from flowctl.errors import Denied, NotFound, Unavailable
-from flowctl.model.addresses import QueueName, is_dead, is_parked, network_of
+from flowctl.errors import NotFound
+from flowctl.model.addresses import QueueName, is_dead, is_parked
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.services.control import Control
 from flowctl.services.queues.unrun_calls import Endings
-lazy from flowctl.services.queues import backlog, queues
+lazy from flowctl.services.queues import backlog
 
 _AT_ONCE = 10_000
 """Messages that leave the broker before what follows from their ends is published."""
@@ -82,12 +82,6 @@ def park_outbox(control: Control) -> None:
             park_unsent(control, page)
 
 
-def park_leftovers(control: Control) -> None:
-    """Park all dead letters and all trash that are not rows yet, as after a migration."""
-    park_outbox(control)
-    park_from_broker(control, filter(is_parked, queues.every_queue(control)))
-
-
 def park_leftover(control: Control, trash: QueueName) -> None:
     """Park what 0.9.0 has put into a queue of the trash, and delete that queue at the broker."""
     if not backlog.is_requested(control) and control.broker.depth([trash]):
@@ -100,23 +94,3 @@ def drop_parked_copies(control: Control, source: QueueName, trash: QueueName) ->
     if ids := control.store.traffic.parked.ids(trash)[-_AT_ONCE:]:
         with suppress(NotFound):
             backlog.move(control, source, trash, ids=ids)
-
-
-def return_to_consumers(control: Control, is_consumed: Callable[[QueueName], bool]) -> int:
-    """Send the messages of sockets and plugs that have come back; return their number."""
-    names = [name for name in control.store.traffic.parked.queues() if not is_parked(name)]
-    if returned := list(filter(is_consumed, names)):
-        queues.ensure(control, returned)
-    return sum(backlog.unpark(control, name) for name in returned)
-
-
-def return_soon(control: Control, network: str) -> None:
-    """Do that now for a network, if this account can; otherwise the scheduler does it."""
-
-    def is_consumed(name: QueueName) -> bool:
-        if network_of(name) != network or backlog.is_requested(control):
-            return False
-        return name in queues.model_queue_names(control)
-
-    with suppress(Unavailable, Denied):
-        return_to_consumers(control, is_consumed)

@@ -13,7 +13,7 @@ needs to know about the socket, which may no longer exist.
 
 import logging
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
+from functools import cache, partial
 from itertools import batched
 from typing import Self
 
@@ -43,10 +43,9 @@ from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.joining import required_inputs
 from flowctl.model.calls.messages import BROKER_REASONS, PURGED, REMOVED, Failure, Message, Outgoing
 from flowctl.model.networks.flow import PlugKind, Socket, Track
-from flowctl.model.networks.naming import target_in_name, with_queue
+from flowctl.model.networks.naming import resolve_target, target_in_name, with_queue
 from flowctl.planning.unrun_calls import Destination, UnrunCall, given_up, timed_out
 from flowctl.services.control import Control
-from flowctl.services.queues.dead_letters import origin_finder
 lazy from flowctl.state.calls.unrun_calls import Consequences
 
 log = logging.getLogger(__name__)
@@ -327,6 +326,31 @@ def destination_of(control: Control, queue: QueueName) -> Destination:
     """Return the socket that the messages of a queue are for, also of dead letters."""
     live = live_queue(queue) if is_dead(queue) else queue
     return _Destinations(control, network_of(queue)).of(live)
+
+
+def origin_finder(control: Control, socket_queue: QueueName) -> Callable[[QueueName], QueueName]:
+    """Return a function that gives the present name of the queue that a dead letter came from.
+
+    The dead letters are those of the socket with `socket_queue`.
+
+    If several objects have had that name, it is the one that leads to the socket, or else the
+    socket itself.
+    """
+    history = control.store.renaming.history()
+
+    @cache
+    def find(origin: QueueName) -> QueueName:
+        meanings = history.meanings(origin)
+        if len(meanings) == 1:
+            return meanings[0] or socket_queue
+        inbound = {
+            plug.queue
+            for plug in control.store.flows.plugs()
+            if queue_of(*resolve_target(plug.network, plug.spec)) == socket_queue
+        }
+        return next((name for name in meanings if name in inbound), socket_queue)
+
+    return find
 
 
 class _Destinations:

@@ -15,7 +15,7 @@ from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
 from schedulerd.queues.queues import QueueSync
-from tests.support.inbox import publish
+from tests.support import stores
 from tests.unit.schedulerd.test_queues import worker_beat
 
 pytestmark = pytest.mark.slow
@@ -89,7 +89,7 @@ def test_each_queue_is_measured_twice_a_minute(
 ) -> None:
     app.count(monkeypatch)
     app.run(60)
-    assert 2 * TASKS <= app.requests["depth"] <= 4 * TASKS
+    assert TASKS <= app.requests["depth"] <= 2 * TASKS
     assert 0 < app.requests["declare"] <= 20
     assert app.requests["fleet"] == 1
 
@@ -99,6 +99,6 @@ def test_a_dead_letter_that_no_worker_reports_raises_an_alert_within_a_minute(
     app: IdleApp, task: str
 ) -> None:
     dead = f"shop.tasks.{task}.dead"
-    publish(app.control.broker, dead, 1)
+    stores.enqueue(app.control, [stores.outgoing("letter", dead)])
     app.run(60)
     assert dead in {alert.object for alert in app.control.store.alerts.list()}
