@@ -27,7 +27,7 @@ from flowctl.state.db.drivers import Rows
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import cached_sql, select, server_time, write_events
 from flowctl.state.db.traffic_tables import CallOwnerRow, OutboxRow
-lazy from flowctl.state.calls import call_owners, call_starts, parked, run_rows, sent_calls
+lazy from flowctl.state.calls import call_owners, call_starts, parked_rows, run_rows, sent_calls
 
 _COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")
 _MESSAGE = (OutboxRow.queue, OutboxRow.outgoing)
@@ -184,7 +184,7 @@ def put(
     Only that row shows that a call cleans up, so such a call gets one in any case.
     """
     if to_park := [sent for _, sent in messages if is_parked(sent.queue)]:
-        parked.park(database, to_park)
+        parked_rows.park(database, to_park)
         messages = [(owner, sent) for owner, sent in messages if not is_parked(sent.queue)]
 
     new_calls = (

@@ -15,8 +15,6 @@ Copies of a message, as a crash leaves them, share one row. Two sends with one I
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from hashlib import blake2b
-from typing import Any
 
 from peewee import Tuple, fn
 
@@ -24,10 +22,10 @@ from flowctl.model.addresses import QueueName, is_dead
 from flowctl.model.calls.messages import BROKER_REASONS, Message, Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.state.db.bulk_sql import Row, chunks, insert_new, look_up
-from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
-from flowctl.state.db.fields import encode, micros
-from flowctl.state.db.rows import among, count, delete, distinct_values, select
+from flowctl.state.calls.parked_rows import delete_letters, delete_returning, named, park
+from flowctl.state.db.bulk_sql import Row, look_up
+from flowctl.state.db.database import Repository, idempotent_writing, reading, writing
+from flowctl.state.db.rows import count, delete, distinct_values, select
 from flowctl.state.db.traffic_tables import ParkedMessageRow
 lazy from flowctl.state.calls import outbox
 lazy from flowctl.state.calls.calls import Calls
@@ -36,9 +34,7 @@ lazy from flowctl.state.calls.settlements import Repair, Settlements
 PAGE = 500
 """Rows that are read or changed in one transaction."""
 
-_COLUMNS = ("message_id", "queue", "digest", "place", "run_id", "message")
 _ORDER = (ParkedMessageRow.place, ParkedMessageRow.message_id)
-_LAST_PLACE = "SELECT place FROM parked_message WHERE queue = {0} ORDER BY place DESC LIMIT 1"
 _COUNT = "SELECT queue, COUNT(*) FROM parked_message WHERE queue = {0} GROUP BY queue"
 _OF_CALL = "SELECT place, message_id, queue, message FROM parked_message WHERE message_id = {0}"
 _QUEUES_OF_CALL = "SELECT place, message_id, queue FROM parked_message WHERE message_id = {0}"
@@ -119,18 +115,7 @@ class ParkedMessages(Repository):
 
         Of two transactions that delete a letter, only one gets its ID.
         """
-        by_queue: dict[QueueName, list[CallId]] = {}
-        for id_, queue in self.queues_of(ids):
-            if is_dead(queue):
-                by_queue.setdefault(queue, []).append(id_)
-
-        row = ParkedMessageRow
-        return {
-            id_
-            for queue, named in sorted(by_queue.items())
-            for chunk in chunks(sorted(named))
-            for (id_,) in self._delete([row.message_id], *self._named(queue, chunk))
-        }
+        return delete_letters(self.database, ids)
 
     @writing
     def send(self, messages: Sequence[Outgoing]) -> list[Outgoing]:
@@ -153,7 +138,7 @@ class ParkedMessages(Repository):
     def count_ahead(self, queue: QueueName, call_id: str) -> int:
         """Return the number of messages before that of a call."""
         row = ParkedMessageRow
-        place = row.select(fn.MIN(row.place)).where(*self._named(queue, [call_id]))
+        place = row.select(fn.MIN(row.place)).where(*named(self.database, queue, [call_id]))
         return count(self.database, row, row.queue == queue, row.place < place)
 
     @reading
@@ -199,7 +184,7 @@ class ParkedMessages(Repository):
         Call this in the transaction that stores what becomes of them.
         """
         fields = (*_ORDER, ParkedMessageRow.message)
-        rows = self._delete(fields, *self._named(queue, ids))
+        rows = delete_returning(self.database, fields, *named(self.database, queue, ids))
         return [_decode(stored) for _, _, stored in sorted(rows)]
 
     def clear(self, queue: QueueName) -> int:
@@ -209,40 +194,9 @@ class ParkedMessages(Repository):
     @writing
     def _clear_page(self, queue: QueueName) -> int:
         ids = self.ids(queue, PAGE)
-        return delete(self.database, ParkedMessageRow, *self._named(queue, ids)) if ids else 0
-
-    def _named(self, queue: QueueName, ids: Sequence[str]) -> list[Any]:
-        # The concatenation keeps the planner from reading the index of the whole queue.
-        row = ParkedMessageRow
-        return [among(self.database, row.message_id, ids), row.queue.concat("") == queue]
-
-    def _delete(self, fields: Sequence[Any], *where: Any) -> list[Row]:
-        """Delete rows, and return some of their columns as they are stored."""
-        query = ParkedMessageRow.delete().where(*where).returning(*fields)
-        return list(self.database.execute(*self.database.write(query)).fetchall())
-
-
-def park(database: Database, messages: Sequence[Outgoing]) -> None:
-    """Write messages at the end of their queues, in the present transaction."""
-    last_places = look_up(database, _LAST_PLACE, _looks(sent.queue for sent in messages))
-    # The time orders the messages of different queues, and the last place hides a slow clock.
-    first = max([micros(database.clock.now()), *(place for (place,) in last_places)]) + 1
-
-    rows = [
-        (message.id, sent.queue, _digest(message), place, message.run_id, encode(message))
-        for place, sent in enumerate(messages, first)
-        for message in (sent.message,)
-    ]
-    # Sorted, so that transactions lock the rows in the same order.
-    insert_new(database, "parked_message", _COLUMNS, sorted(rows))
-
-
-def _digest(message: Message) -> str:
-    """Return what is the same in all copies of a message, and differs between sends of its ID."""
-    sent_at = micros(message.sent_at) if message.sent_at else 0
-    digest = blake2b(f"{message.attempt} {sent_at} {message.argument} ".encode(), digest_size=8)
-    digest.update(message.body)
-    return digest.hexdigest()
+        return (
+            delete(self.database, ParkedMessageRow, *named(self.database, queue, ids)) if ids else 0
+        )
 
 
 def _looks(keys: Iterable[str]) -> list[Row]:

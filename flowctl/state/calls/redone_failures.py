@@ -22,7 +22,7 @@ from flowctl.state.calls.call_ancestry import Ancestry
 from flowctl.state.calls.canvas_closing import Closing
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows
 from flowctl.state.calls.failed_work import FailedWork, is_lost_in
-from flowctl.state.calls.parked import ParkedMessages
+from flowctl.state.calls.parked_rows import delete_letters
 from flowctl.state.calls.reused_keys import ReusedKeys
 from flowctl.state.calls.runs import Runs
 from flowctl.state.calls.settlements import Repair, Settlement, Settlements
@@ -97,7 +97,7 @@ def settle(database: Database, redone: Sequence[Redone], kind: Repair) -> None:
     unsettled = [one for one in failures if one.call.id not in settled]
     settlements.add([Settlement(one.call.id, kind, one.successor) for one in unsettled])
     if ended := [one.call.id for one in failures if not one.is_awaited]:
-        ParkedMessages(database).delete_letters(ended)
+        delete_letters(database, ended)
 
 
 def _is_failure(call: Placed) -> bool:
