@@ -147,9 +147,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
     inbox = SimpleQueue[QueueItem]()
     description = _describe(name, options)
     opener = partial(open_control, settings, name=f"agentd {name}")
-    isolation = Isolation(settings, clock)
-    isolation.open_folders()
-    _log.info("%s", isolation.describe())
+    isolation = _isolate(settings, clock)
 
     worker_processes = WorkerProcesses(
         settings,
@@ -204,6 +202,13 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
     if options.port:
         serve(daemon, options.host, options.port, clock)
     return daemon
+
+
+def _isolate(settings: Settings, clock: SystemClock) -> Isolation:
+    isolation = Isolation(settings, clock)
+    isolation.open_folders()
+    _log.info("%s", isolation.describe())
+    return isolation
 
 
 def _describe(name: str, options: argparse.Namespace) -> AgentBeat:

@@ -20,6 +20,7 @@ from agentd.execution.os_user import OsUser
 from agentd.execution.sandbox import Sandbox
 from agentd.host import lasting_folders, user_numbers, written_copies
 from agentd.host.app_records import AppRecord, AppRecords
+from agentd.provisioning.interpreters import own_interpreter
 from flowctl.base.clock import Clock
 from flowctl.base.config import app_settings
 from flowctl.base.config.credentials import STORE
@@ -231,7 +232,8 @@ class Isolation:
         anyone = OsUser("", number, number, (), "")
         passages = self._passages()
         parents = (folder.parent / "*" for folder in passages if folder.parent not in passages)
-        closed = filter(None, map(anyone.obstacle, (Path(sys.executable), PROGRAM, *parents)))
+        programs = (Path(sys.executable), Path(own_interpreter().path), PROGRAM)
+        closed = filter(None, map(anyone.obstacle, (*programs, *parents)))
         return next((f"other users cannot open {place}" for place in closed), "")
 
 
@@ -262,7 +264,12 @@ def _protected(control: Control) -> Protected:
     is_home = home != home.parent
     settings_of_user = home.glob(".*") if is_home else ()
 
-    programs = [sys.prefix, sys.base_prefix, PROGRAM.parents[2], *(_OF_ROOT if is_root() else ())]
+    programs = [
+        sys.prefix,
+        sys.base_prefix,
+        str(PROGRAM.parents[2]),
+        *(_OF_ROOT if is_root() else ()),
+    ]
     hidden = [*_files_of_flowctl(control), *filter(_is_not_a_link, settings_of_user)]
     return Protected(
         hidden=tuple(sorted({os.path.realpath(path) for path in hidden})),

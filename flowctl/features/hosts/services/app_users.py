@@ -1,35 +1,27 @@
-"""Moves a host to users for its apps, from a release up to 0.9.0, and back to that release.
+"""Moves a host to users for its apps, from a release up to 0.9.0.
 
 These functions run on the host. `agentd/upgrade_settings.py` finds the settings that its apps need.
 The earlier release refuses a file with these settings, so they are written only with the switch.
-
-This module is also the program for the way back: `python -m MODULE EARLIER`.
 """
 
 import json
 import re
 import shutil
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 lazy import tomlkit
 
-from flowctl.base.clock import SystemClock
 from flowctl.base.config import app_settings, toml_source
 from flowctl.base.config.settings import REPLACED
 from flowctl.base.system.users import find_account
-from flowctl.features.hosts.services import daemon_users, host_logins, systemd_units
-lazy from flowctl.features.hosts.services import host_daemons
+from flowctl.features.hosts.services import daemon_users, host_logins
 
 _FOUND = "app-settings.json"
 """The file of a release with what its check has found."""
-_EARLIER = ".earlier"
+EARLIER = ".earlier"
+"""The ending of the copy of the settings from before the switch."""
 _HOME = daemon_users.STATE / daemon_users.OF_AGENT
-_OF_APPS = (
-    *(daemon_users.AGENT_DATA / name for name in ("apps", "files")),
-    *(Path("/var/cache/flowctl", name) for name in ("checkouts", "downloads", "venvs")),
-)
 _USUAL_FOLDERS = {"/tmp", "/var/tmp", "/run/userdb"}
 
 
@@ -58,7 +50,7 @@ def write_settings(release: Path, config: Path) -> None:
     if not config.exists():
         config.touch()
         config.chmod(0o644)
-    shutil.copy2(config, config.with_suffix(_EARLIER))
+    shutil.copy2(config, config.with_suffix(EARLIER))
 
     document = tomlkit.parse(config.read_text())
     for name in present.keys() & REPLACED:
@@ -81,26 +73,3 @@ def lost_access(unit: str) -> Iterator[str]:
                 f"warning: {place} belongs to the agent's user, so tasks and builds lose it; "
                 'see "Upgrades" in docs/reference/isolation.md\n'
             )
-
-
-def return_to(earlier: Path) -> None:
-    """Let an earlier release, whose tasks have the user of the agent, use the files of apps."""
-    release = Path(sys.prefix).resolve()
-    if has_users(earlier) or not host_daemons.by_systemd():
-        return
-
-    systemd_units.run_as_root(["systemctl", "stop", systemd_units.unit_name("agentd")])
-    host_daemons.end_workers(release, SystemClock())
-
-    folders = [str(folder) for folder in _OF_APPS if folder.exists()]
-    if folders:
-        systemd_units.run_as_root(["chown", "-hR", f"{daemon_users.OF_AGENT}:", *folders])
-    daemon_users.remove_log_links()
-
-    if (saved := systemd_units.CONFIG.with_suffix(_EARLIER)).exists():
-        host_logins.rewrite(systemd_units.CONFIG, saved.read_text())
-        saved.unlink()
-
-
-if __name__ == "__main__":
-    return_to(Path(sys.argv[1]))

@@ -46,7 +46,7 @@ That applies also if no scheduler has noticed.
 """
 _LOOK = 5.0
 """Seconds between two checks on the host that a starting agent still runs."""
-_RETURN = "flowctl.features.hosts.services.app_users"
+_RETURN = "flowctl.features.hosts.services.host_return"
 _CHECK_TIMEOUT = 6 * 3600.0
 """Seconds for the builds of all apps of a host; each has a shorter limit there."""
 _LOCAL = ("localhost", "127.", "::1", "0.0.0.0")
