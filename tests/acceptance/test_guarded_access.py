@@ -40,7 +40,7 @@ ROLES = {
     ),
     "stranger": ("--role developer --network other", set()),
     "partner": ("--socket other/gate.in", set()),
-    "caller": ("--socket vault/work.pair", {"payload", "code", "tag", "value"}),
+    "caller": ("--socket vault/work.pair", {"code"}),
     "metrics": ("--role metrics", set()),
 }
 """The options of an account or token, and the only marks that it may find."""

@@ -227,8 +227,10 @@ def test_a_celery_application_is_imported_on_the_runner_and_uploaded(runner: Run
 
 def test_an_environment_gets_the_variables_of_the_runner(runner: Runner) -> None:
     staging = {"FLOWCTL_ENVIRONMENT": "staging", "REGION": "south"}
+    (runner.project / ".env.staging").write_text("COLOR=green\n")
     runner.ok("apply", "shop:app", "--wait", **staging)
-    assert json.loads(runner.ok("call", "shop/settings", **staging)) == ["red", "south", None]
+    (runner.project / ".env.staging").unlink()
+    assert json.loads(runner.ok("call", "shop/settings", **staging)) == ["green", "south", None]
     runner.ok("delete", "environment", "staging", "--purge", "-y")
     assert "staging" not in runner.ok("ls", "apps")
 

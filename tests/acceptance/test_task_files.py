@@ -9,7 +9,7 @@ from tests.support.cluster import Cluster, until
 from tests.support.projects import write
 
 CELERY = """
-import subprocess
+import os, subprocess
 from pathlib import Path
 from celery import Celery
 
@@ -20,6 +20,7 @@ GREETING = Path("../shop.conf").read_text()
 @app.task
 def greet():
     Path("greeted").touch()
+    assert "WHO" in os.environ  # the tasks get only the variables that the code names
     return GREETING + subprocess.check_output(["name"], text=True)
 """
 APP = """

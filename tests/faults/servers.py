@@ -51,4 +51,5 @@ def for_hosts(url: str, *others: PostgresServer | RabbitServer) -> str:
     login, _, rest = url.partition("@127.0.0.1")
     port, _, path = rest.partition("/")
     more = "".join(f",{SERVERS}:{other.port}" for other in others)
-    return f"{login}@{SERVERS}{port}{more}/{path}"
+    without_tls = "verify=verify_none" if url.startswith("amqp") else "sslmode=disable"
+    return f"{login}@{SERVERS}{port}{more}/{path}{'&' if '?' in path else '?'}{without_tls}"

@@ -28,6 +28,7 @@ from flowctl.features.editor.rules.form_document import (
 from flowctl.features.editor.rules.form_text import describe_kind, format_value, parse_value
 from flowctl.model.addresses import SocketName, socket_name, split_socket
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
+from flowctl.model.networks.hidden_variables import shown_network
 from flowctl.model.networks.naming import plug_name
 from flowctl.recipe.load import canvases
 from flowctl.recipe.load.build import KEYS_OF_EMBEDDED
@@ -95,7 +96,7 @@ In recipes, `sockets`, which contain the schedules, come last.
 
 def fields(spec: NetworkSpec, path: Path, settings: Sequence[Setting] = ()) -> tuple[Field, ...]:
     """Return the form of a part of a network after some settings; empty if it does not exist."""
-    document = _document_after(spec, settings)
+    document = _document_after(shown_network(spec), settings)
     section = part(document, path)
     if section is None:
         return ()
