@@ -185,9 +185,9 @@ def test_only_the_canary_runs_a_task_that_it_adds(shop: Shop) -> None:
     until(lambda: {handle.status for handle in handles} == {"finished", "waiting"}, "steps wait")
     stranded = next(handle for handle in handles if handle.status == "waiting")
     rollout_ends.withdraw(shop.control, shop.rollout, "")
-    until(lambda: set(results(20)) == {"old"}, "the old code has all new runs")
     socket_pauses.request(shop.control, socket, Desired.RUNNING)
     assert stranded.result(TIMEOUT) == "added"
+    until(lambda: set(results(20)) == {"old"}, "the old code has all new runs")
 
     release_app(shop, "added.s(n)", 50, ADDED)
     shop.await_division()

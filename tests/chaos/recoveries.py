@@ -176,7 +176,7 @@ class Trial:
         self._note("a call on the code of a rollback", first.at - ended)
         if self.control.store.flows.processor("tasks", "shop").spec.concurrency != EXECUTORS + 1:
             self.report.problems.append("the rollback has undone the scaling")
-        self.shop.command("scale", f"tasks={EXECUTORS}")
+        self.shop.release("--wait")  # the revert, which also ends the scaling
 
     # Measuring
 
@@ -296,6 +296,7 @@ def run(
         stack.callback(cluster.stop)
 
         shop = Shop(cluster.start())
+        cluster.flowctl("secret", "new-key")
         shop.release("--wait")
         control = stack.enter_context(cluster.control())
         flow = Flow("shop", state=control.settings.state, broker=control.settings.broker)
