@@ -276,7 +276,7 @@ def test_a_replayed_run_says_so_and_its_details_have_its_keys(ran: Home) -> None
     replayed = f"replayed as {replays.replay(ran.control, FAILED).id[:12]}"
 
     async def play(screen: Screen) -> None:
-        await screen.type("!")
+        await screen.type("$")
         await screen.until_shows(replayed)
         for target, keys, question in (
             (Target("call", FAILED), [*":replay", "enter"], f"already {replayed}"),

@@ -192,9 +192,8 @@ class FailedWork:
         failed_keys = self.failed_keys(work.run_id, ancestry)
 
         def runs_again(record: Placed) -> bool:
-            return failed_keys.issuperset(
-                filter(ancestry.descent.has_key, ancestry.path(record.id))
-            )
+            path = ancestry.path(record.id)
+            return all(id_ in failed_keys for id_ in path if ancestry.descent.has_key(id_))
 
         repeated = list(filter(runs_again, lost))
         failures = [record.id for record in repeated if record.status is CallStatus.FAILED]

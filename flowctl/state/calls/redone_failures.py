@@ -69,7 +69,7 @@ def _find_in_run(
         below = list(takewhile(lambda id_: id_ not in successors, path))
         if len(below) == len(path) or any(_cleans_up(ancestry, id_) for id_ in below):
             continue
-        if not failed_keys.issuperset(filter(ancestry.descent.has_key, below)):
+        if any(ancestry.descent.has_key(id_) and id_ not in failed_keys for id_ in below):
             continue
 
         is_running = any(calls[id_].status is CallStatus.WAITING for id_ in path if id_ in calls)

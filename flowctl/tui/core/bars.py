@@ -99,7 +99,7 @@ _HINTED = {
     "graph.bottleneck": "bottleneck",
     "graph.past": "past",
     "graph.next": "next problem",
-    "call.replay": "as a new run",
+    "call.replay": "run it again",
     "schedule.fire": "now",
     "processor.resume": "resume",
     "agent.resume": "resume",
