@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence, Set
 from typing import NamedTuple
 
-from flowctl.model.addresses import address_of, has_socket
+from flowctl.model.addresses import Address, address_of, has_socket, short_name_of
 from flowctl.model.calls.awaited_events import WAIT_PREFIX
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import JOINED_BY
@@ -181,5 +181,6 @@ def with_failed_clean_ups(
 
 def refuse_older_daemons(control: Control, followers: Followers, replayed: Sequence[Call]) -> None:
     """Refuse new runs that older workers would let wait for events that were received already."""
-    if replayed and any(f".{WAIT_PREFIX}" in socket for socket in followers.by_socket):
+    names = (short_name_of(Address(address)) for address in followers.by_socket)
+    if replayed and any(name.startswith(WAIT_PREFIX) for name in names):
         control.store.fleet.refuse_older_daemons("the replay of a run that has waited for events")

@@ -87,14 +87,14 @@ def _cleans_up(ancestry: Ancestry, call_id: str) -> bool:
     return pointer is not None and pointer.cleans_up
 
 
-def settle(database: Database, redone: Sequence[Redone], kind: Repair) -> None:
+def record(database: Database, redone: Sequence[Redone], kind: Repair) -> None:
     """Record the successors of the failures, and delete the dead letters that nothing awaits."""
     failures = [one for one in redone if _is_failure(one.call)]
     settlements = Settlements(database)
     earlier = settlements.of_calls([one.call.id for one in failures])
-    settled = {row.call_id for row in earlier if row.has_new_call}
+    repaired = {row.call_id for row in earlier if row.has_new_call}
 
-    unsettled = [one for one in failures if one.call.id not in settled]
+    unsettled = [one for one in failures if one.call.id not in repaired]
     settlements.add([Settlement(one.call.id, kind, one.successor) for one in unsettled])
     if ended := [one.call.id for one in failures if not one.is_awaited]:
         delete_letters(database, ended)

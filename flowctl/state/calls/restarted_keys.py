@@ -121,7 +121,7 @@ class RestartedKeys(Repository):
                     keys.renew(network, keys.holders(network, inner, set(inner)), delay)
                 repaired += [work.calls[0], *inner]
 
-            self._settle(_settlements(repaired, successor, with_key), redone)
+            self._record(_settlements(repaired, successor, with_key), redone)
             replaced_by[successor] = own
 
         self._inherit_tags(replaced_by, network, starts)
@@ -135,11 +135,11 @@ class RestartedKeys(Repository):
         lock_records(self.database, ids)  # a retry takes turns with this
         return canvases
 
-    def _settle(self, repairs: Sequence[Settlement], redone: Sequence[Redone]) -> None:
+    def _record(self, repairs: Sequence[Settlement], redone: Sequence[Redone]) -> None:
         Settlements(self.database).add(repairs)
         # The cancellations have ended all that could wait for these failures.
         ended = [one._replace(is_awaited=False) for one in redone]
-        redone_failures.settle(self.database, ended, Repair.RESTARTED)
+        redone_failures.record(self.database, ended, Repair.RESTARTED)
 
     def _cancel(
         self, ids: Sequence[CallId], rows: CanvasRows, locked: Mapping[CallId, LockedCanvas]

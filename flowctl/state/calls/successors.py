@@ -78,7 +78,7 @@ class Successors(Repository):
         redone_failures.free_places(database, redone)
 
         Settlements(database).add(repairs)
-        redone_failures.settle(database, redone, Repair.REPLAYED)
+        redone_failures.record(database, redone, Repair.REPLAYED)
         redone_failures.renew_keys(database, redone)
 
         successors: dict[str, CallId] = {new.replays: new.id for new in replays}
