@@ -25,6 +25,7 @@ from flowctl.model.networks.flow import (
     Processor,
     ProcessorSpec,
     Socket,
+    SocketSpec,
     SourceKind,
 )
 from flowctl.model.networks.name_history import SocketNames
@@ -200,7 +201,9 @@ def _add_withdrawn_sides(
 
     for name in stable.keys() & {*rollout.previous, *tried}:
         processor = stable[name]
-        specs = {socket_name(name, socket.name): socket for socket in processor.spec.sockets}
+        specs: dict[str, SocketSpec] = {
+            socket_name(name, one.name): one for one in processor.spec.sockets
+        }
         own = tuple(socket for socket in left.sockets if socket in specs)
         if not own or processor.network != rollout.network or ("processor", name) in left.keys:
             continue
