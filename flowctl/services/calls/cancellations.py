@@ -120,18 +120,29 @@ def request_run(control: Control, name: str) -> Cancelled:
 
 
 def request_runs(control: Control, run_ids: Sequence[RunId]) -> list[Cancelled]:
-    """Do the same as `request_run` for some hundred runs, given by their own IDs.
+    """Do the same as `request_run` for some hundred runs, given by their own IDs."""
+    requested = {one.run_id: one for one in request_together(control, run_ids)}
+    return [requested.get(run_id) or request_run(control, run_id) for run_id in run_ids]
 
-    Many recorded runs share one transaction, and one entry of the history.
+
+def request_together(control: Control, run_ids: Sequence[RunId]) -> list[Cancelled]:
+    """Request the cancellation of those of many runs that have a failed or open call on record.
+
+    They share one transaction, and one entry of the history. A few runs are left to the caller.
     """
     if len(run_ids) <= call_changes.MOST_NAMED:
-        return [request_run(control, run_id) for run_id in run_ids]
-
+        return []
     control.refuse_readonly()
     control.refuse_caller()
+
     recorded = control.store.traffic.calls.of_runs(run_ids)
-    requested = {one.run_id: one for one in _cancel_recorded_runs(control, recorded)}
-    return [requested.get(run_id) or request_run(control, run_id) for run_id in run_ids]
+    unfinished = {call.run_id for call in recorded if _is_open_or_failed(call)}
+    return _cancel_recorded_runs(control, [call for call in recorded if call.run_id in unfinished])
+
+
+def _is_open_or_failed(call: Call) -> bool:
+    has_failed = call.status is CallStatus.FAILED and not call.is_caught
+    return has_failed or call.status not in TERMINAL
 
 
 def _cancel_recorded_runs(control: Control, recorded: Sequence[Call]) -> list[Cancelled]:

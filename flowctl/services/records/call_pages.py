@@ -28,9 +28,12 @@ _LATE = timedelta(minutes=1)
 """How long after its receipt the first record of a call may appear."""
 
 
-def pages(control: Control, call_filter: CallFilter) -> Iterator[list[Call]]:
-    """Yield all calls that a filter matches, in its order; `limit` and `offset` are ignored."""
-    call_filter = replace(call_filter, limit=ROWS)
+def pages(control: Control, call_filter: CallFilter, size: int = 0) -> Iterator[list[Call]]:
+    """Yield all calls that a filter matches, in its order; `limit` and `offset` are ignored.
+
+    A page has `ROWS` calls, or `size` if that is more.
+    """
+    call_filter = replace(call_filter, limit=max(size, ROWS))
     page, cursor = control.store.traffic.calls.page_after(call_filter)
     yield page
     while cursor is not None:

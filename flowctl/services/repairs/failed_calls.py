@@ -70,17 +70,18 @@ def failures(control: Control, which: Choice) -> list[Call]:
         return [_require_failed(control, name, with_left=which.with_left) for name in which.names]
     limit = which.filter.limit
     failed: list[Call] = []
-    for page in failure_pages(control, which):
+    # In one page: after a storm of failures, Postgres may sort them all for each.
+    for page in failure_pages(control, which, limit):
         failed += page
         if len(failed) >= limit:
             break
     return failed[:limit]
 
 
-def failure_pages(control: Control, which: Choice) -> Iterator[list[Call]]:
+def failure_pages(control: Control, which: Choice, size: int = 0) -> Iterator[list[Call]]:
     """Yield all failed calls of a selection without IDs in pages, newest first."""
     for call_filter in _call_filters(control, which):
-        for page in call_pages.pages(control, call_filter):
+        for page in call_pages.pages(control, call_filter, size):
             if page or not call_filter.is_left_behind:
                 yield [call for call in page if which.type in ("", _failure_type(call))]
 

@@ -155,21 +155,25 @@ def cancel_in_runs(
     Returns by run the number of failures that were given up, and the state after that.
     """
     traffic = control.store.traffic
-    states = traffic.runs.states(run_ids)
-    before = Counter({state.id: state.failed for state in states.values() if state.failed})
-    if not before:
-        return before, states
+    failed = traffic.calls.failed_in(run_ids) if run_ids else []
+    uncaught = [call for call in failed if not call.is_caught]
 
+    # Only the state of a run tells which of its steps and compositions count as its failures.
+    with_parts = {call.run_id for call in uncaught if call.outputs or call.run_id != str(call.id)}
+    before = Counter({state.id: state.failed for state in traffic.runs.states(with_parts).values()})
+
+    ids: list[CallId] = []
     # The cancellation holds even so; its report names what stays.
     with suppress(Denied):
-        uncaught = [call for call in traffic.calls.failed_in(list(before)) if not call.is_caught]
         _, dropped = retry_checks.by_dropped_retry(control, uncaught)
         compositions = [call.id for call in dropped if call.fails_with_step]
         succeeded = traffic.cancels.find_succeeded(compositions) if compositions else set()
-        cancel(control, [call for call in dropped if call.id not in succeeded])
+        ids = cancel(control, [call for call in dropped if call.id not in succeeded])
 
-    states |= traffic.runs.states(before)
-    return before - Counter({state.id: state.failed for state in states.values()}), states
+    states = traffic.runs.states(run_ids)
+    given_up = before - Counter({state.id: state.failed for state in states.values()})
+    alone = {call.run_id for call in uncaught} - with_parts
+    return given_up + Counter(alone.intersection(ids)), states
 
 
 def _cancel_left_steps(control: Control, calls: Sequence[Call]) -> None:

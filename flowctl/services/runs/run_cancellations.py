@@ -14,7 +14,6 @@ from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId
 from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.control import Control
-from flowctl.services.records.call_changes import MOST_NAMED
 from flowctl.services.repairs.plans import Progress, ignore_progress
 lazy from flowctl.planning import tagged_calls
 lazy from flowctl.services.calls import calls, cancellations, run_states
@@ -84,13 +83,9 @@ def request_open_runs(
 
 
 def _request_together(control: Control, run_ids: Sequence[RunId]) -> dict[RunId, Cancelled]:
-    """Request the cancellation of the runs that are certainly not done; none if one is refused."""
-    if len(run_ids) <= MOST_NAMED:
-        return {}
-    states = control.store.traffic.runs.states(run_ids)
-    undone = [run_id for run_id, state in states.items() if state.status not in _DONE]
+    """Return the runs that were cancelled in one transaction; none if one is refused."""
     with suppress(Refused, Denied):
-        return {one.run_id: one for one in cancellations.request_runs(control, undone)}
+        return {one.run_id: one for one in cancellations.request_together(control, run_ids)}
     return {}
 
 
