@@ -2,11 +2,13 @@
 
 import resource
 from contextlib import ExitStack, suppress
+from datetime import datetime
 from functools import partial
 from itertools import batched
 from pathlib import Path
 
 import psutil
+from msgspec.structs import replace
 
 from flowctl.model.addresses import QueueName, live_queue
 from flowctl.model.calls.commits import Finished
@@ -73,11 +75,12 @@ def of_pair(home: Path, name: str) -> dict[str, float]:
         return figures
 
 
-def _failure(id_: str) -> Finished:
+def _failure(id_: str, at: datetime) -> Finished:
     failure = Failure(type="ConnectionError", message="the bank is down", traceback="in pay\n" * 40)
     commit = stores.finished_commit(
         id_, network="storm", socket="bank.pay", status=CallStatus.FAILED, failure=failure, run_id=id_
     )  # fmt: skip
+    commit.call = replace(commit.call, sent_at=at, received_at=at, started_at=at, finished_at=at)
     commit.given = keep(Value(b"1"))
     reason = f"{failure.type}: {failure.message}"
     commit.outgoing = (stores.outgoing(id_, DEAD, run_id=id_, reason=reason, origin=live_queue(DEAD)),)  # fmt: skip
@@ -103,7 +106,9 @@ class _Storm:
         with self._cluster.control() as control:
             for orders in batched(range(count), 1000, strict=False):
                 ids = [new_id() for _ in orders]
-                control.store.traffic.recorder.commit(list(map(_failure, ids)))
+                control.store.traffic.recorder.commit(
+                    [_failure(id_, control.clock.now()) for id_ in ids]
+                )
                 rows = [
                     (id_, name, value, "", "storm", "bank.pay", id_)
                     for id_, order in zip(ids, orders, strict=True)
