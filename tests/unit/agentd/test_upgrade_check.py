@@ -1,7 +1,9 @@
 """Which apps of a host would not work with this release, found by real builds and executors."""
 
+import os
 import sys
 import sysconfig
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +29,12 @@ from tests.support.wheels import wheel
 pytestmark = pytest.mark.slow
 
 OWN = f"{sys.version_info.major}.{sys.version_info.minor}"
+
+
+@pytest.fixture
+def control(control: Control) -> Control:
+    """Its apps keep the user of the test, as they write into its folder."""
+    return replace(control, settings=replace(control.settings, app_users=(f"*={os.geteuid()}",)))
 
 
 def apply(control: Control, statement: str = "", *, is_placed: bool = True, **fields: Any) -> None:
