@@ -161,7 +161,7 @@ def test_records_are_listed_under_the_present_names(control: Control, shop: str)
 def test_waiting_calls_follow_a_moved_task(control: Control, shop: str) -> None:
     old = [f"{shop}.{name}" for name in ("tasks.pay", "tasks.pay.dead", "tasks.take-tasks.pay")]
     queues.ensure(control, old)
-    control.broker.publish([outgoing(queue, queue) for queue in old])
+    stores.enqueue(control, [outgoing(queue, queue) for queue in old])
     delayed = send(control, f"{shop}/tasks.pay", delay=3600)
     join(control, shop)
     changes = diff(together(shop), apart(shop))
