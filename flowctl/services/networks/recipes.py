@@ -92,18 +92,8 @@ def plan(
     code = PlannedCode(control, origin, recipe_reading.source_text, warns=warns)
     projects = ProjectCode(control, recipe.spec, recipe.blobs, warns=warns)
     spec = code.pin(recipe.spec, stored, projects)
-    files = env_files.plan(
-        control,
-        spec,
-        stored,
-        is_file=bool(recipe.source),
-        environment=recipe.environment or "",
-        unset=recipe.unset_variables,
-        warns=warns,
-    )
-    if not recipe.keeps_variables:
-        env_secrets.plan(control, files, stored, origin)
-    env_secrets.add_encrypted(control, files, recipe.secrets)
+    pinned = msgspec.structs.replace(recipe, spec=spec)
+    files = _plan_variables(control, pinned, stored, origin, warns=warns)
     spec, state_notes = _with_kept_state(control, recipe, files.spec, stored, origin)
     if stored is None and origin is not Origin.VERSION:
         state_notes = [*state_notes, *reused_names.warnings(control, spec)]
@@ -131,6 +121,25 @@ def plan(
         planned = release_checks.with_warnings(control, planned)
     running = _replaced_rollout(control, spec.name, origin) if stored else None
     return _replacing(control, planned, running) if running else planned
+
+
+def _plan_variables(
+    control: Control, recipe: Recipe, stored: NetworkSpec | None, origin: Origin, *, warns: bool
+) -> env_files.EnvFiles:
+    """Return the values of a recipe that are stored as secrets, with the spec that names them."""
+    files = env_files.plan(
+        control,
+        recipe.spec,
+        stored,
+        is_file=bool(recipe.source),
+        environment=recipe.environment or "",
+        unset=recipe.unset_variables,
+        warns=warns,
+    )
+    if not recipe.keeps_variables:
+        env_secrets.plan(control, files, stored, origin)
+    env_secrets.add_encrypted(control, files, recipe.secrets)
+    return files
 
 
 def _replacing(control: Control, planned: Plan, running: Rollout) -> Plan:
