@@ -135,7 +135,7 @@ class Events(Repository):
         return [(call_id, note) for _, call_id, note in sorted(rows)]
 
     @reading
-    def lost_starts(self, call_ids: Sequence[str]) -> dict[str, list[LostStart]]:
+    def lost_starts(self, call_ids: Sequence[str]) -> dict[str, Sequence[LostStart]]:
         """Return the starts of each call since its last outcome, oldest first."""
         starts = defaultdict[str, list[LostStart]](list)
         last_actions: dict[str, str] = {}
