@@ -60,6 +60,10 @@ class Isolation:
     """The sandboxes of one agent."""
 
     def __init__(self, settings: Settings, clock: Clock) -> None:
+        """Raise `Misconfigured` if a setting for apps is invalid."""
+        for name in ("app_users", "allowed_volumes"):
+            app_settings.check(name, getattr(settings, name), settings.origin.get(name, name))
+
         self._settings = settings
         self.records = AppRecords(settings.paths, clock)
         self._numbers = user_numbers.usable()

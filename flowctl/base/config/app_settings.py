@@ -11,15 +11,14 @@ FOUND = "settings: "
 _VALUES = {"app_users": "USER", "allowed_volumes": "SOURCE"}
 
 
-def parse(setting: str, text: str, origin: str) -> tuple[str, ...]:
-    """Return the items of such a setting.
+def check(setting: str, items: Sequence[str], origin: str) -> None:
+    """Check the items of such a setting; only an agent does, as a send must start quickly.
 
     Raises:
         Misconfigured: an item has another form, or an app has two users.
     """
-    items = tuple(dict.fromkeys(text.split()))
     apps = set[str]()
-    for item in items:
+    for item in dict.fromkeys(items):
         app, _, value = item.partition("=")
         if not (app and value) or (ALL in app and app != ALL):
             remedy = f'write "APP={_VALUES[setting]}", with {ALL} for all apps'
@@ -27,7 +26,6 @@ def parse(setting: str, text: str, origin: str) -> tuple[str, ...]:
         if app in apps and setting == "app_users":
             raise Misconfigured(f"{origin}: app_users has two users for {app}", remedy="keep one")
         apps.add(app)
-    return items
 
 
 def values_for(items: Sequence[str], app: str) -> tuple[str, ...]:

@@ -32,7 +32,6 @@ from flowctl.base.config.credentials import SERVERS, check_required, find_creden
 from flowctl.base.config.paths import Paths, find_paths
 from flowctl.base.config.ssh_addresses import SCHEME, ssh_url
 from flowctl.errors import InvalidInput, Misconfigured, Refused
-lazy from flowctl.base.config import app_settings
 lazy from flowctl.base.text import environments
 
 LINE = "command line"
@@ -238,8 +237,8 @@ def load(
         readonly=is_true(values["readonly"], origin["readonly"]),
         adaptors=tuple(values["adaptors"].split()),
         allowed_sources=tuple(values["allowed_sources"].split()),
-        allowed_volumes=_of_apps("allowed_volumes", values, origin),
-        app_users=_of_apps("app_users", values, origin),
+        allowed_volumes=tuple(values["allowed_volumes"].split()),
+        app_users=tuple(values["app_users"].split()),
         theme=values["theme"],
         secret_keys=_secret_keys(values["secret_keys"], paths),
         production=is_true(values["production"], origin["production"]),
@@ -577,10 +576,6 @@ def _address(name: str, url: str, origin: Mapping[str, str], read: Callable[[str
         raise Misconfigured(
             f'{place}: {name} "{redact(url)}" {error.message}', remedy=error.remedy
         ) from None
-
-
-def _of_apps(name: str, values: Mapping[str, str], origin: Mapping[str, str]) -> tuple[str, ...]:
-    return app_settings.parse(name, values[name], origin[name]) if values[name] else ()
 
 
 def _one_of(

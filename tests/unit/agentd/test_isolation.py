@@ -139,4 +139,4 @@ def test_no_folder_in_a_recipe_opens_the_files_of_flowctl(
 @pytest.mark.parametrize("text", ["orders", "shop=", "shop*=ann", "shop=ann shop=bo"])
 def test_an_invalid_mapping_is_refused(tmp_path: Path, text: str) -> None:
     with pytest.raises(Misconfigured, match="app_users"):
-        load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_APP_USERS": text})
+        Isolation(load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_APP_USERS": text}), SystemClock())
