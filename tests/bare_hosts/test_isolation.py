@@ -189,7 +189,9 @@ def add_to_ledgers(shop: Shop) -> list[Any]:
 def test_an_upgrade_keeps_users_and_files_and_can_return(site: Site, admin: Administrator) -> None:
     old = Shop(admin, [downloads.install_previous(site.shared / "previous"), "-P", "-m", "flowctl"])
     shop = Shop(admin)
-    admin.run(*WITHOUT_API, program=old.program)  # its API would not start again after the migration
+    admin.run(
+        *WITHOUT_API, program=old.program
+    )  # its API would not start again after the migration
     site.sh(HOST, _ALLOW_USER)
     old.apply_production()
     apply_recipe(old, "orders", run_as="orders")
