@@ -66,6 +66,7 @@ class Isolation:
 
         self._settings = settings
         self.records = AppRecords(settings.paths, clock)
+        self._is_open = False
         self._numbers = user_numbers.usable()
         self.obstacle = self._find_obstacle()
         """Why apps cannot have users of their own; empty if they can."""
@@ -87,13 +88,19 @@ class Isolation:
 
         for folder in self._passages():
             ownership.close_entries(folder)
-            ownership.open_passage(folder)
+        self._is_open = True
+        self.keep_open()
 
         if with_files:
             files = self._settings.paths.data / IN_DATA
             is_used = any(running_workers())  # by a container, until its worker is replaced
             ownership.close_entries(files, _OF_CONTAINERS if is_used else -1)
             ownership.open_passage(files)
+
+    def keep_open(self) -> None:
+        """Open these folders again: systemd closes them at the start of an outdated unit."""
+        for folder in self._passages() if self._is_open else ():
+            ownership.open_passage(folder)
 
     def is_current(self, network: str, sandbox: Sandbox | None) -> bool:
         """Return whether an earlier agent has made the kind of sandbox that this one would."""
@@ -213,6 +220,7 @@ class Isolation:
     def _prepare(self, sandbox: Sandbox) -> None:
         cache = self._settings.paths.cache
         if sandbox.user:  # anyone may delete the cache
+            self.keep_open()
             parts = (cache / part for part in ("checkouts", "venvs", "downloads"))
             for folder in (cache, *parts, self.records.folder):
                 ownership.open_passage(folder)

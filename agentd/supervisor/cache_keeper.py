@@ -119,6 +119,8 @@ class CacheKeeper:
     def check(self) -> None:
         """Report deleted environments, and remove what has expired or takes needed space."""
         self._try(self._check_space)
+        if self._isolation:
+            self._try(self._isolation.keep_open)
 
         if self._clock.monotonic() >= self._next_prune:
             self._next_prune = self._clock.monotonic() + PRUNE_INTERVAL

@@ -240,6 +240,7 @@ def _start(programs: Sequence[str], *, restarts: bool) -> None:
         daemon_users.prepare_files(program)
     if "agentd" in programs:
         reserve_users_of_apps()
+        _update_podman_unit()
 
     # systemd would give a new folder to the user of the daemons.
     if not CONFIG.parent.exists():
@@ -252,6 +253,14 @@ def _start(programs: Sequence[str], *, restarts: bool) -> None:
         _restart_agent()
     _systemctl("enable", "--quiet", *map(unit_name, programs))
     _start_with(["restart" if restarts else "start"], programs)
+
+
+def _update_podman_unit() -> None:
+    """Keep the unit of an earlier release from closing the folder that apps must pass."""
+    file = TARGET / "flowctl-podman.service"
+    if file.exists():
+        text = file.read_text()
+        file.write_text(text.replace("StateDirectoryMode=0700", "StateDirectoryMode=0711"))
 
 
 def reserve_users_of_apps() -> None:
