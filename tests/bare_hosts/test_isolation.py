@@ -25,7 +25,7 @@ WITHOUT_API = ("host", "install", HOST, "--servers", HOST, "--slots", "6")
 INSTALL = (*WITHOUT_API, "--api", HOST)
 PREVIEW = ("--environment", "pr-1")
 _FILES_OF_SERVICES = """
-find /etc/credstore /run/credentials/flowctl-* /opt/flowctl/order.json /var/log/flowctl* \\
+find /etc/credstore /run/credentials/flowctl-* /opt/flowctl/order.json /var/log/flowctl*/ \\
     /var/lib/flowctl-* /var/lib/flowctl/run /var/lib/flowctl/data/secret.keys -type f \\
     ! -name '*.status' ! -name '.*'
 """
