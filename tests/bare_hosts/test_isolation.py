@@ -80,11 +80,16 @@ def add(n):
 """
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def site() -> Iterator[Site]:
     with closing(Site(has_previous=True)) as made:
         made.start(HOST)
         yield made
+
+
+@pytest.fixture
+def admin(site: Site) -> Administrator:
+    return Administrator(site)
 
 
 @dataclass
@@ -176,6 +181,27 @@ def check_users_of_daemons(site: Site) -> None:
     assert sorted(users) == ["flowctl", "flowctl-api", "flowctl-scheduler"]
 
 
+def test_a_new_host_keeps_apps_apart_also_without_root(site: Site, admin: Administrator) -> None:
+    shop = Shop(admin)
+    admin.run(*INSTALL)
+    shop.apply_production()
+
+    shop.check_preview(_FILES_OF_SERVICES, "/usr/local/bin/flowctl")
+    assert shop.call("who")["uid"] != shop.call("who", *PREVIEW)["uid"]
+    check_users_of_daemons(site)
+    shop.check_outputs()
+    assert "schedulerd" in admin.run("logs", "schedulerd").stdout
+
+    site.sh(HOST, _ADD_PLAIN_USER)
+    admin.run("host", "remove", HOST, "-y")
+    admin.run("host", "install", f"plain@{HOST}", "--slots", "6", "--scheduler")
+
+    shop.check_preview(
+        _FILES_WITHOUT_ROOT, site.sh(HOST, "readlink -f /home/plain/.local/bin/flowctl")
+    )
+    assert shop.call("who")["uid"] == int(site.sh(HOST, "id -u plain"))
+
+
 def apply_recipe(shop: Shop, network: str, **keys: object) -> None:
     processor = {"source": {"code": _LEDGER}, "sockets": {"add": "add"}, **keys}
     recipe = {"version": 1, "network": network, "processors": {"tasks": processor}}
@@ -237,29 +263,3 @@ def test_an_upgrade_keeps_users_and_files_and_can_return(site: Site, admin: Admi
         lambda: admin.listing("schedulers")[0]["role"] == "leader", "the scheduler leads", pause=2
     )
     assert shop.call("plant")
-
-
-def test_a_new_host_keeps_apps_apart_also_without_root(site: Site, admin: Administrator) -> None:
-    shop = Shop(admin)
-    if (
-        site.run(HOST, "test", "-e", "/opt/flowctl/current").returncode == 0
-    ):  # keep only the servers
-        admin.run("host", "remove", HOST, "--purge", "-y")
-        site.sh(HOST, "rm -rf /etc/flowctl/config.* /etc/systemd/system/flowctl-*.service.d")
-    admin.run(*INSTALL)
-    shop.apply_production()
-
-    shop.check_preview(_FILES_OF_SERVICES, "/usr/local/bin/flowctl")
-    assert shop.call("who")["uid"] != shop.call("who", *PREVIEW)["uid"]
-    check_users_of_daemons(site)
-    shop.check_outputs()
-    assert "schedulerd" in admin.run("logs", "schedulerd").stdout
-
-    site.sh(HOST, _ADD_PLAIN_USER)
-    admin.run("host", "remove", HOST, "-y")
-    admin.run("host", "install", f"plain@{HOST}", "--slots", "6", "--scheduler")
-
-    shop.check_preview(
-        _FILES_WITHOUT_ROOT, site.sh(HOST, "readlink -f /home/plain/.local/bin/flowctl")
-    )
-    assert shop.call("who")["uid"] == int(site.sh(HOST, "id -u plain"))
