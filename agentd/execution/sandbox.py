@@ -194,4 +194,5 @@ class Sandbox(Struct, frozen=True, kw_only=True):
                     remedy=f'add "{self.network}={source}" to allowed_volumes in its settings',
                 )
 
-        return ConfinedContainer(**structs.asdict(declared) | {"user": self.container_user})
+        as_app = structs.replace(declared, user=self.container_user)
+        return ConfinedContainer(**structs.asdict(as_app))

@@ -14,10 +14,9 @@ from contextlib import suppress
 from pathlib import Path
 
 import msgspec
-import psutil
 
 from agentd.execution import ownership
-from agentd.host import user_numbers
+from agentd.host import processes, user_numbers
 from agentd.provisioning.builds import build_lock
 from agentd.runtime.temporary_cleanup import UNUSED_SECONDS
 from flowctl.base import decoding
@@ -105,9 +104,7 @@ class AppRecords:
 
     def _reclaim(self, numbers: range, apps: Collection[str]) -> int:
         """Take the number of the oldest deleted app that has no process."""
-        running = {
-            uids.real for process in psutil.process_iter(["uids"]) if (uids := process.info["uids"])
-        }
+        running = processes.running_users()
         for app, record in self._all():
             if app not in apps and record.uid in numbers and record.uid not in running:
                 shutil.rmtree(self.folder / app, ignore_errors=True)

@@ -162,3 +162,10 @@ def reap(pidfd: int) -> int | None:
 def count_descriptors() -> int:
     """Return the number of open file descriptors of this process."""
     return psutil.Process().num_fds()
+
+
+def running_users() -> set[int]:
+    """Return the users that have a process on this host."""
+    return {
+        uids.real for process in psutil.process_iter(["uids"]) if (uids := process.info["uids"])
+    }
