@@ -53,8 +53,6 @@ _OVERSIZE = 4
 """An idle consumer with more than this multiple of the prefetch is replaced."""
 _FEW_QUEUES = 4
 """So many queues are watched on separate channels."""
-_RECOUNT_AFTER = 0.02
-"""Seconds after which the message that a turn has counted may have gone to another consumer."""
 _LONGEST_TURN = 1.0
 """Seconds for which a turn keeps its place without a delivery."""
 _REOPEN = 0.5
@@ -378,6 +376,7 @@ class RabbitSubscription:
             return
 
         if consumer.is_awaited:
+            self._turns.note_latency(fetched.arrived_at - consumer.credited_at)
             self._stop_awaiting(consumer, has_more=consumer.has_more)
         elif consumer.credit <= 0:
             self._turns.note_exhausted(queue)
@@ -402,7 +401,8 @@ class RabbitSubscription:
 
     def _await_delivery(self, consumer: QueueConsumer, *, has_more: bool) -> None:
         consumer.has_more = has_more
-        consumer.timer = self._loop.later(_RECOUNT_AFTER, partial(consumer.channel.count, consumer))
+        recount = partial(consumer.channel.count, consumer)
+        consumer.timer = self._loop.later(self._turns.recount_after(), recount)
 
     def _stop_awaiting(self, consumer: QueueConsumer, *, has_more: bool) -> None:
         consumer.is_awaited = False

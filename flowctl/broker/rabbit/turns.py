@@ -35,6 +35,10 @@ _MAX_IDLE = 4
 """Consumers with a prefetch of 1 that a queue keeps after a burst."""
 _COUNTED_AFTER = 4
 """A queue is counted again when its turns have taken this fraction of the counted messages."""
+_SOONEST_RECOUNT, _LATEST_RECOUNT = 0.02, 0.25
+_LATE = 3
+"""A delivery is late after this multiple of the usual time of a turn."""
+_SMOOTHING = 8
 _SMALL = 32
 """A consumer with less than this fraction of the prefetch of its queue is not worth its channel."""
 
@@ -75,6 +79,8 @@ class Turns:
         self._in_turn: set[QueueName] = set()
         self._uncounted: dict[QueueName, int] = {}
         """How many further turns of a queue need no count."""
+        self._latency = 0.0
+        """The usual seconds from the request of a turn to its delivery."""
 
     def add(self, queue: QueueName) -> None:
         """Add a queue that exists."""
@@ -102,6 +108,25 @@ class Turns:
         left = self._uncounted.get(queue, 0)
         self._uncounted[queue] = max(0, left - 1)
         return not left
+
+    def note_latency(self, seconds: float) -> None:
+        """Note how long a turn has waited for its delivery."""
+        self._latency += (seconds - self._latency) / _SMOOTHING
+
+    def recount_after(self) -> float:
+        """Return the seconds after which the message of a turn may have gone to another consumer.
+
+        With a fixed time, a busy or distant broker would get a further request for each call.
+
+        >>> turns = Turns(lambda _queue: 0.0)
+        >>> turns.recount_after()
+        0.02
+        >>> for _ in range(50):
+        ...     turns.note_latency(0.04)
+        >>> round(turns.recount_after(), 2)
+        0.12
+        """
+        return min(max(_SOONEST_RECOUNT, _LATE * self._latency), _LATEST_RECOUNT)
 
     def note_answer(self, queue: QueueName, *, has_more: bool) -> None:
         """Note that a turn has delivered its message, or will deliver none."""
