@@ -35,8 +35,7 @@ lazy from flowctl.base.text import environments
 lazy from flowctl.broker.connect import open_broker
 lazy from flowctl.broker.network_scope import ScopedBroker
 lazy from flowctl.broker.rabbit.address import is_by_network
-lazy from flowctl.services import priority_broker, requested_queues
-lazy from flowctl.services.values import refused_messages
+lazy from flowctl.services import priority_broker, refused_messages, requested_queues
 lazy from flowctl.state.store import open_store
 
 if TYPE_CHECKING:
@@ -388,10 +387,9 @@ def open_control(
     newer = partial(passwords.read_passwords, settings.paths.passwords, settings.state)
     shared = settings.paths.run / f"agentd-{worker_of}.connections" if worker_of else None
     store = open_store(settings.state, clock=clock, passwords=newer, shared=shared)
-    lazy_broker = LazyBroker(lambda: _open_broker(control, name, connect_timeout))
-    control = Control(settings, store, lazy_broker, clock)
+    lazy_broker = LazyBroker(lambda: _open_broker(settings, name, connect_timeout, store, clock))
     try:
-        yield control
+        yield Control(settings, store, lazy_broker, clock)
     finally:
         lazy_broker.close()
         store.close()
@@ -410,8 +408,9 @@ def without_cluster(settings: Settings) -> Control:
     return Control(settings, cast("Store", NoStore()), LazyBroker(refuse))
 
 
-def _open_broker(control: Control, name: str, connect_timeout: float) -> Broker:
-    settings, store, clock = control.settings, control.store, control.clock
+def _open_broker(
+    settings: Settings, name: str, connect_timeout: float, store: Store, clock: Clock
+) -> Broker:
     newer = partial(passwords.read_passwords, settings.paths.passwords, settings.broker)
     broker = open_broker(
         settings.broker,
@@ -420,7 +419,7 @@ def _open_broker(control: Control, name: str, connect_timeout: float) -> Broker:
         passwords=newer,
         is_ordered=partial(priority_broker.is_ordered, store),
         may_have_delayed=partial(_may_have_delayed, store),
-        shrink=lambda sent, limit: refused_messages.with_stored_value(control, sent, limit),
+        shrink=lambda sent, limit: refused_messages.with_stored_value(store, sent, limit),
     )
     has_switches = not settings.broker.startswith("embedded:")
     with_parts = priority_broker.PriorityBroker(broker, store, clock, has_switches=has_switches)

@@ -304,6 +304,8 @@ def test_accounts_read_only_the_values_of_their_networks(
             assert read(caller, *calls.sendable(caller, "shop", [listed], "store.save")) == [
                 CONTENT
             ]
+            caller.store.values.add("1" * 32, b"[1]", "shop")  # as when the broker refuses it
+            assert b"".join(transfers.chunks(caller, transfers.find(caller, "1" * 32))) == b"[1]"
             with pytest.raises(NotFound):
                 read(caller, value)
             commit = stores.finished_commit("a", socket="store.save", sender="caller")
@@ -320,7 +322,7 @@ def test_accounts_read_only_the_values_of_their_networks(
             )
         with session("planner", Role.SCHEDULER) as scheduler:
             scheduler.store.values.add("0" * 32, b"[]", "shop")  # as when it ends the last step
-            assert collection.collect_now(scheduler) == 3
+            assert collection.collect_now(scheduler) == 4
         assert team.superuser("SELECT count(DISTINCT value_id) FROM value_chunk") == "1"
     finally:
         team.close()

@@ -11,10 +11,6 @@ import pytest
 @pytest.mark.slow
 def test_there_is_no_import_cycle() -> None:
     graph = grimp.build_graph("flowctl", "agentd", "schedulerd", cache_dir=None)
-    # The broker of a control stores refused values through that control; it is imported only then.
-    callback = "flowctl.services.values.refused_messages"
-    graph.remove_import(importer="flowctl.services.control", imported=callback)
-
     imports = {module: graph.find_modules_directly_imported_by(module) for module in graph.modules}
     assert len(imports) > 500
     try:

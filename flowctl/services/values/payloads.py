@@ -83,17 +83,12 @@ def store_payloads(
         if files := sorted(Path(folder).iterdir()):
             control.may_send(network, socket)
             with needing_database(control, "a large value"):
-                store_files(control, network, files)
+                url = _reachable_store(control)
+                with transfers.renewing(control, lambda: [file.stem for file in files]):
+                    for file in files:
+                        _put(control, url, network, file)
 
     return written
-
-
-def store_files(control: Control, network: str, files: Sequence[Path]) -> None:
-    """Store the files of a `ValueWriter`."""
-    url = _reachable_store(control)
-    with transfers.renewing(control, lambda: [file.stem for file in files]):
-        for file in files:
-            _put(control, url, network, file)
 
 
 def _put(control: Control, url: str, network: str, file: Path) -> None:

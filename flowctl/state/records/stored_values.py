@@ -98,6 +98,9 @@ class StoredValues(Repository):
     def begin(self, value: StoredValue, network: str) -> None:
         """Record a value before its content is written; this replaces an incomplete one."""
         self.discard(value.id)
+        self._insert_row(value, network)
+
+    def _insert_row(self, value: StoredValue, network: str) -> None:
         account = Accounts(self.database).current()
         # A caller does not see all values of its network.
         caller = f"@{account.name} " if account and account.sockets else ""
@@ -107,9 +110,7 @@ class StoredValues(Repository):
     @writing
     def add(self, value_id: str, content: bytes, network: str) -> None:
         """Store a new value in the database, all in one transaction."""
-        value = StoredValue(id=value_id, store=DATABASE, size=len(content))
-        row = structs.asdict(value) | {"networks": self._network_id(network)}
-        insert(self.database, StoredValueRow, [row])
+        self._insert_row(StoredValue(id=value_id, store=DATABASE, size=len(content)), network)
         for position, start in enumerate(range(0, len(content), CHUNK)):
             self._insert_chunk(value_id, position, content[start : start + CHUNK])
         # Only now: accounts cannot add chunks to a complete value.

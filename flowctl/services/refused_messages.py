@@ -1,6 +1,7 @@
-"""Moves the value of a message to the store if the broker's limit of size is below `LARGE`.
+"""Moves the value of a message to the database if the broker's limit of size is below `LARGE`.
 
-The message then has references, as if its sender had found the value large.
+The message then has references, as if its sender had found the value large. Such a value is too
+small to need the configured store, and one transaction keeps later messages waiting the least.
 """
 
 import json
@@ -26,29 +27,29 @@ from flowctl.portable.formats.written_numbers import (
     fraction_reader,
     keeping_digits,
 )
-from flowctl.services.control import Control
-from flowctl.services.values.payloads import store_files
+lazy from flowctl.state.store import Store
 
 _TIMEOUT = 10.0
-"""Seconds for the store; later messages of the process wait meanwhile, to keep their order."""
+"""Seconds for the database; later messages of the process wait meanwhile, to keep their order."""
 _REFERENCE = 200
 """Approximate bytes of a reference."""
 _Place = tuple[Any, Any]
 """An object or list, and a key of it."""
 
 
-def with_stored_value(control: Control, outgoing: Outgoing, limit: int) -> Message:
+def with_stored_value(store: Store, outgoing: Outgoing, limit: int) -> Message:
     """Return a message with at most `limit` bytes, as far as storing its value achieves that.
 
     Raises:
         ValueError: the body is not what its content type says.
-        Unavailable: the store is full or unreachable.
+        Unavailable: the database is full or unreachable.
     """
     message = outgoing.message
     with tempfile.TemporaryDirectory(prefix="flowctl-") as folder, within(_TIMEOUT):
         with keeping_digits():
             value = _write(message, folder, limit)
-        store_files(control, network_of(outgoing.queue), sorted(Path(folder).iterdir()))
+        for file in sorted(Path(folder).iterdir()):
+            store.values.add(file.stem, file.read_bytes(), network_of(outgoing.queue))
 
     # The sender has noted the fingerprint of the value itself, which no reference matches.
     return replace(
