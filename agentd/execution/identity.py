@@ -49,8 +49,8 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     """The lasting folder of the network."""
     token: str = ""
     """Identifies the worker and all processes that its executors started."""
-    follows_crash: bool = False
-    """Whether the previous worker has just died, perhaps through one of its calls."""
+    crashes: tuple[float, ...] = ()
+    """The monotonic times at which the last workers died, perhaps through one of their calls."""
     secret_keys: str = ""
     """Path of the file with the keys that decrypt secrets."""
     allowed_sources: tuple[str, ...] = ()

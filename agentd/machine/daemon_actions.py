@@ -40,7 +40,7 @@ class StartWorker(Struct, frozen=True, kw_only=True):
     environment: BuiltEnvironment
     assignment: Assignment
     restarts: int
-    follows_crash: bool = False
+    crashes: tuple[float, ...] = ()
 
 
 class UpdateProject(Struct, frozen=True):

@@ -34,7 +34,6 @@ from flowctl.model.states import HALTED, DeploymentStatus, Desired
 
 KILLED_BY_USER = "was killed by a user"
 """Not a failure of the worker: the next one starts at once and it does not count as a crash."""
-_RECENT_CRASH = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,7 +285,7 @@ def _start(
         environment=environment,
         assignment=assignment,
         restarts=state.restarts,
-        follows_crash=any(now - at < _RECENT_CRASH for at in state.exits),
+        crashes=tuple(state.exits),
     )
 
 

@@ -296,7 +296,7 @@ class WorkerProcesses:
             preload=command.environment.preload,
             files=command.environment.files,
             token=token,
-            follows_crash=command.follows_crash,
+            crashes=command.crashes,
             secret_keys=str(self._settings.secret_keys),
             allowed_sources=self._settings.allowed_sources,
             sandbox=sandbox,

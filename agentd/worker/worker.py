@@ -151,7 +151,7 @@ class Worker:
         )
 
         self._committer = self._make_committer(control)
-        self._committer.follows_crash = self._identity.follows_crash
+        self._committer.crashes = self._identity.crashes
         self._admission.reserve_start = self._reserve_start
         self._value_transfers = ValueTransfers(
             control,
@@ -271,6 +271,8 @@ class Worker:
             wait := self._admission.next_start(now := self._clock.monotonic())
         ):
             times.append(now + wait)
+        if self._admission.trials.waiting:
+            times.append(self._admission.trials.next_due())
         return min(times)
 
     # Assignment

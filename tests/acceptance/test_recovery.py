@@ -1,5 +1,7 @@
 """With ten executors, healthy work resumes within seconds when a cause has gone, or is one call."""
 
+import os
+import signal
 import time
 from collections.abc import Iterator
 from itertools import count
@@ -25,6 +27,9 @@ if os.path.exists(os.environ["JOURNAL"] + ".outage"):
 def version(n):
     return VERSION
 
+def worker(n):
+    return os.getppid()
+
 def crash(n):
     os._exit(1)
 
@@ -48,7 +53,7 @@ def net(cluster: Cluster) -> Iterator[Stage]:
 
 def release(net: Stage, version: str, extra: str = "") -> dict[str, Any]:
     code = f"{CODE}\nVERSION = {version!r}\n{extra}"
-    sockets = "step", "gated", "version", "crash", "bad"
+    sockets = "step", "gated", "version", "worker", "crash", "bad"
     return {"p": net.code_processor(code, *sockets, concurrency=EXECUTORS)}
 
 
@@ -99,6 +104,19 @@ def test_a_call_that_kills_its_worker_fails_alone_and_is_named(net: Stage) -> No
 
     net.command("errors", "rm", bad, "-y")
     assert bad not in status(net)
+
+
+def test_a_call_does_not_fail_because_its_workers_are_killed_from_outside(net: Stage) -> None:
+    net.apply(release(net, "first"))
+    long_call = net.send("p.gated", ["a"])
+
+    for number in range(6):
+        net.await_executions(min(number + 1, 4))  # after its first trial, the call waits
+        (worker,) = net.values(net.send("p.worker", [0]))
+        os.kill(worker, signal.SIGKILL)
+
+    net.open_gate()
+    assert net.values(long_call) == ["a"]
 
 
 def test_old_executors_serve_while_a_release_cannot_be_imported(net: Stage) -> None:

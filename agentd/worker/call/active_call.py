@@ -147,6 +147,10 @@ class ActiveCall(Struct):
     """Of a suspect call: its recorded starts without an outcome."""
     trial: float = 0.0
     """Seconds for which its next start is on trial (`intake/trials.py`); 0 if it needs none."""
+    calm: float = 0.0
+    """Seconds for which this worker must have lived without it before that trial."""
+    verdict: Failure | None = None
+    """Its failure after that time, instead of a further trial."""
     is_counted: bool = False
     """Its start is recorded as that of a suspect, or is about to be."""
     starts_once: bool = False

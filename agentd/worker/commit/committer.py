@@ -15,6 +15,7 @@ import os
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from math import inf
 from operator import attrgetter
@@ -43,8 +44,8 @@ from agentd.worker.commit.start_counts import (
     CRASH_LOOP,
     cleared_event,
     crash_loop_failure,
+    plan_trial,
     start_event,
-    trial_seconds,
 )
 from agentd.worker.commit.streams import QueueWatch, commit_values, end_stream, stream_commits
 from agentd.worker.commit.tag_checks import answer_tag_checks
@@ -106,8 +107,8 @@ class Committer:
             self._on_diverted,
         )
         self._cycles_due = 0.0
-        self.follows_crash = False
-        """Whether the previous worker has just died, so that redelivered calls are suspect."""
+        self.crashes: Sequence[float] = ()
+        """When the last workers died; just after that, all redelivered calls are suspect."""
         self._started_at = control.clock.monotonic()
         self._timers = TimerThread(control, consumer.queues)
         self._held = HeldCallFeed(
@@ -625,7 +626,8 @@ class Committer:
 
         runnable = []
         refused = []
-        if self.follows_crash and self._control.clock.monotonic() - self._started_at < CRASH_LOOP:
+        now, monotonic = self._control.clock.now(), self._control.clock.monotonic()
+        if self.crashes and monotonic - self.crashes[-1] < CRASH_LOOP:
             for call in calls:
                 call.suspect |= call.redelivered
 
@@ -633,9 +635,9 @@ class Committer:
         lost_starts = self._control.store.events.lost_starts(suspects) if suspects else {}
 
         for call in calls:
-            lost = lost_starts.get(call.message.id, ())
-            call.lost_starts = len(lost)
-            call.trial = trial_seconds(lost)
+            if lost := lost_starts.get(call.message.id, ()):
+                crashes = [now - timedelta(seconds=monotonic - at) for at in self.crashes]
+                plan_trial(call, lost, crashes)
             call.suspect |= bool(call.trial) or call.lost_starts > SUSPECT_AFTER
             if failure := crash_loop_failure(lost):
                 refused.append((call, failure))
@@ -643,7 +645,7 @@ class Committer:
                 runnable.append(call)
 
         if refused:
-            self.commit(unrun_commits((), refused, self._control.clock.now()))
+            self.commit(unrun_commits((), refused, now))
         self._callbacks.run(runnable)
 
     def _check_tags(self, checks: list[tuple[ActiveCall, TagCheck]]) -> None:

@@ -86,7 +86,7 @@ class Action(Enum):
     STAND_ASIDE = auto()
     """Only for `START_RULES`: the call waits for its socket's rate; other sockets' calls pass."""
     AWAIT_TRIAL = auto()
-    """Only for `START_RULES`: the call waits until no other is on trial; further calls pass."""
+    """Only for `START_RULES`: the call waits until its trial may begin; further calls pass."""
 
 
 _AWAIT_TRIAL = Action.AWAIT_TRIAL
@@ -350,8 +350,10 @@ def count_start(call: ActiveCall, admission: Admission) -> Decision | None:
         return None
     if call.refusal:
         return admission.fail(call.refusal)
-    if call.trial and not admission.trials.admits(call):
+    if call.trial and not admission.trials.admits(call, admission.now):
         return Action.AWAIT_TRIAL
+    if call.verdict:
+        return call.verdict
     is_next = call.state is CallState.SUSPECT and admission.executors_of(call).has_room()
     return Action.COUNT_START if is_next else Action.WAIT
 
@@ -553,7 +555,7 @@ class Admission:
     def has_work(self) -> bool:
         """Whether `admit` may start or end a call without a new one."""
         is_arriving = self.reading.entries or self._returned_line.entries
-        is_aside = self.rate_limited or self.canary or self.trials.current
+        is_aside = self.rate_limited or self.canary or self.trials.current or self.trials.waiting
         return bool(self.waiting or is_aside or is_arriving)
 
     def set_canary(self, line: CanaryLine | None) -> None:
@@ -587,7 +589,7 @@ class Admission:
             else:
                 self._line_up(call)
 
-        is_aside = self.rate_limited or self.canary or self.trials.current
+        is_aside = self.rate_limited or self.canary or self.trials.current or self.trials.waiting
         if is_aside or self.backlogs.is_used or self.slow_rates.all:
             self._sort_waiting(calls, decisions)
         self._start_waiting(self.waiting, self.executors, decisions)
@@ -613,9 +615,9 @@ class Admission:
 
     def _sort_waiting(self, calls: Collection[ActiveCall], decisions: Decisions) -> None:
         """Order the waiting calls after these have arrived, and start those of the canary."""
-        if self.trials.current:
+        if self.trials.current or self.trials.waiting:
             decisions.cleared = self.trials.end_current(self.now)
-            self.put_back(self.trials.take_next())
+            self.put_back(self.trials.take_next(self.now))
         for socket in [
             name for name in self.rate_limited if not self._socket_delay(name, self.now)
         ]:

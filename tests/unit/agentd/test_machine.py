@@ -271,7 +271,7 @@ def test_a_crash_loop_ends_in_proportion_to_its_length(exits: int) -> None:
     _crash(play, exits)
 
     assert f"start {WORKER} v1.0" in play.waits(min(30, (play.now - began) / 5 + 1))
-    assert play.ordered[Key("shop", PARSE)].follows_crash
+    assert play.now - play.ordered[Key("shop", PARSE)].crashes[-1] <= 30
     play.spawns(PARSE)
     assert play.writes(PARSE, WorkerStatus.RUNNING, executors=10) == [f"report {PARSE} running"]
 

@@ -13,6 +13,7 @@ from agentd.worker.intake.admission import Admission, Decisions
 from flowctl.base.clock import SystemClock
 from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.held_calls import LimitPlace
+from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.pointers import Pointer
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.ids import alone
@@ -386,6 +387,24 @@ def test_a_long_call_passes_its_trial_by_time(admission: Admission, executors: E
     assert admission.has_work
     assert admission.admit((), 3.9) == Decisions()
     assert admission.admit((), 4.0) == Decisions(cleared=[first], starts=[second])
+
+
+def test_a_trial_and_a_verdict_wait_until_the_worker_has_lived_without_the_call(
+    admission: Admission, executors: Executors
+) -> None:
+    guilty, other = on_trial(2)
+    guilty.verdict = Failure(type="poison", message="")
+    guilty.calm, other.calm = 6.0, 3.0
+    assert admission.admit([guilty, other, new("healthy")], 10.0) == Decisions()
+    assert executors.started == ["healthy"]
+
+    assert admission.has_work
+    assert admission.trials.next_due() == 13.0
+    assert admission.admit((), 13.0) == Decisions(starts=[other])
+
+    other.move(CallState.RELEASED)
+    assert admission.admit((), 15.9) == Decisions()
+    assert admission.admit((), 16.0) == Decisions(refused=[(guilty, guilty.verdict)])
 
 
 def assign_three_calls_per_executor(admission: Admission) -> None:

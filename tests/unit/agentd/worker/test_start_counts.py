@@ -15,6 +15,7 @@ from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.start_counts import (
     MAX_STARTS,
     crash_loop_failure,
+    plan_trial,
     start_event,
     trial_seconds,
 )
@@ -95,8 +96,8 @@ def test_suspect_call_starts_after_its_start_is_recorded(
 def test_only_a_worker_after_a_crash_suspects_every_redelivered_call(
     keeper: Committer, runnable: SimpleQueue[list[ActiveCall]]
 ) -> None:
-    for follows_crash in (False, True):
-        keeper.follows_crash = follows_crash
+    for age, follows_crash in ((100, False), (1, True)):
+        keeper.crashes = [SystemClock().monotonic() - age]
         keeper.look_up([one := came_back(1)])
         assert runnable.get(timeout=TIMEOUT) == [one]
         assert one.suspect is follows_crash
@@ -126,13 +127,32 @@ def test_a_trial_follows_quick_or_many_losses_and_outlasts_the_shortest(
     assert crash_loop_failure(lost) is None
 
 
-def test_a_call_fails_after_two_lost_trials() -> None:
-    lost = [LostStart(NOW)] * 2 + [LostStart(NOW, is_trial=True)] * 2
-    assert crash_loop_failure(lost[:3]) is None
+def after(history: str) -> ActiveCall:
+    """Return a call after one crash every 4 s: of its start (s), its trial (t), or without it (x)."""
+    times = [NOW + timedelta(seconds=4 * number) for number in range(len(history))]
+    lost = [
+        LostStart(at, kind == "t") for at, kind in zip(times, history, strict=True) if kind != "x"
+    ]
+    plan_trial(call := came_back(9), lost, [at + timedelta(seconds=1) for at in times])
+    return call
 
-    failure = crash_loop_failure(lost)
-    assert failure is not None
-    assert failure.type == "poison"
+
+@pytest.mark.parametrize("history", ["sstt", "xxsstt", "ssxttt", "sstxttt"])
+def test_a_call_fails_if_its_last_trials_explain_all_crashes(history: str) -> None:
+    verdict = after(history).verdict
+    assert verdict is not None
+    assert verdict.type == "poison"
+
+
+@pytest.mark.parametrize("history", ["ss", "sst", "ssttx", "sstxt", "ssxtt", "sstxtt", "sstttx"])
+def test_a_call_is_tried_again_if_workers_also_die_without_it(history: str) -> None:
+    call = after(history)
+    assert call.verdict is None
+    assert call.trial == 6
+
+
+def test_after_a_lost_trial_the_worker_must_outlive_its_predecessors() -> None:
+    assert [after(history).calm for history in ("s", "ss", "sst", "sstt")] == [0, 5, 12, 12]
 
 
 @pytest.mark.parametrize("was_claimed", [False, True])
