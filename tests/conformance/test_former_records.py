@@ -50,13 +50,23 @@ def unmigrated(state_url: str, tmp_path: Path, request: pytest.FixtureRequest) -
         database = opened.store.scheduling.database
         database.driver.create()
         Schema(database).migrate_to(46)
+        # Today's code, which stands in for that of the earlier release, reads these.
+        database.execute("ALTER TABLE rollout ADD COLUMN leftovers TEXT")
+        database.execute("CREATE TABLE parked_message (queue TEXT)")
         apply(opened.store, SHOP)
         yield opened
 
 
+def migrate(control: Control) -> None:
+    database = control.store.scheduling.database
+    database.execute("ALTER TABLE rollout DROP COLUMN leftovers")
+    database.execute("DROP TABLE parked_message")
+    control.store.migrate()
+
+
 @pytest.fixture
 def control(unmigrated: Control) -> Control:
-    unmigrated.store.migrate()
+    migrate(unmigrated)
     return unmigrated
 
 
@@ -167,7 +177,7 @@ def test_the_migration_notices_a_return_to_0_6_0(unmigrated: Control, has_rows: 
     commit_as_previous(
         control, finished_commit("run", to_save("a"), received_at=now, finished_at=now)
     )
-    control.store.migrate()
+    migrate(control)
     assert numbers(control) == (RunStatus.QUEUED, 1, 1)
     watch = DrainWatch(control)
     watch.check()

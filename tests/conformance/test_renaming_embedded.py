@@ -21,7 +21,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.networks import renaming, undo
 from flowctl.services.queues import queues
 from flowctl.state.store import Store
-from tests.support.stores import apply, call, message, outgoing, processor
+from tests.support.stores import apply, call, enqueue, message, outgoing, processor
 
 TAX = NetworkSpec(
     name="tax",
@@ -56,7 +56,7 @@ def control(tmp_path: Path, state_url: str, store: Store) -> Iterator[Control]:
             apply(store, spec)
         for name in (f"{network}.{queue}" for network in USERS for queue in COPIES):
             queues.ensure(opened, [name])
-            opened.broker.publish([outgoing(f"{name}-{number}", name) for number in range(3)])
+            enqueue(opened, [outgoing(f"{name}-{number}", name) for number in range(3)])
         yield opened.for_user("cli", "flowctl test")
 
 

@@ -4,13 +4,14 @@ import json
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
 from msgspec import structs
 
 from flowctl.errors import InvalidInput, Refused, SchemaMismatch
-from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.messages import UNKNOWN_SENDER, Failure
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
@@ -22,11 +23,10 @@ def dump(store: Store) -> list[str]:
     """The lines of a dump with every kind of value."""
     stores.apply(store, stores.shop())
     stores.beat(store, "h1")
-    store.traffic.recorder.commit(
-        [stores.finished_commit(f"c{number}", result=b"\x00\xff") for number in range(5)]
-    )
+    commit = partial(stores.finished_commit, sender=UNKNOWN_SENDER)  # as older schemas have it
+    store.traffic.recorder.commit([commit(f"c{n}", result=b"\x00\xff") for n in range(5)])
     failure = Failure(type="ValueError", message="ü 😀\n")
-    failed = stores.finished_commit("c9", status=CallStatus.FAILED, failure=failure)
+    failed = commit("c9", status=CallStatus.FAILED, failure=failure)
     store.traffic.recorder.commit([failed])
     return dump_lines(store)
 

@@ -69,7 +69,11 @@ def present(cache: Path, kind: str = "venvs") -> list[int]:
 
 
 def build_folder(
-    assignment: Assignment, *, settings: Settings, claim: Callable[[BuiltEnvironment], None]
+    assignment: Assignment,
+    *,
+    settings: Settings,
+    claim: Callable[[BuiltEnvironment], None],
+    isolation: object,
 ) -> BuiltEnvironment:
     """Build an environment whose folder has the number of its generation."""
     cache = settings.paths.cache

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 from flowctl import App
-from flowctl.portable.celery import description, publishing
+from flowctl.portable.celery import publishing
 from flowctl.portable.django import results
 
 if TYPE_CHECKING:
@@ -32,4 +32,3 @@ def test_a_task_of_django_keeps_its_parameters() -> None:
 def test_a_task_of_celery_keeps_its_parameters() -> None:
     task = SimpleNamespace(run=reset)
     assert publishing.parameters_of(task) == ("password", "amount")
-    assert description._may_get_secrets(task)

@@ -104,10 +104,10 @@ def test_the_host_gets_only_what_the_user_has_named(
         lambda: read_bytes("private"),
         lambda: save("named", b""),
         lambda: env_files._present_values(
-            EnvFile(secret="s", path="private"), {}, "shop", is_stored=False
+            EnvFile(secret="s", path="private"), {}, "shop", "", is_stored=False
         ),
         lambda: env_files._present_values(
-            EnvFile(secret="s", path="", shell=("PATH",)), {}, "shop", is_stored=False
+            EnvFile(secret="s", path="", shell=("PATH",)), {}, "shop", "", is_stored=False
         ),
         lambda: project_code._pin_on_client(control, network, {}, is_recipe=True, warns=False),
     ):

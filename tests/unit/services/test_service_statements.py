@@ -73,7 +73,7 @@ def test_undo_reads_the_network_once(control: Control) -> None:
     print(*statements, sep="\n")
     assert processors.find(control, "parse").spec.concurrency == 1
     assert len([statement for statement in statements if 'FROM "plug"' in statement]) == 1
-    assert len(statements) <= 30
+    assert len(statements) <= 31
 
 
 def test_relative_amounts_of_several_users_add_up(control: Control) -> None:

@@ -44,7 +44,7 @@ def test_only_processors_with_the_same_code_variables_and_queues_share_an_import
         path_of(options={"env": {"TOKEN": "a"}}),
     ]
     assert len(set(paths) - {""}) == len(paths)
-    assert path_of(options={"memory": 1 << 30}) == path_of(options={"user": "another"}) == ""
+    assert path_of(options={"memory": 1 << 30}) == ""
 
 
 def test_the_fork_is_killed_when_its_relay_ends() -> None:

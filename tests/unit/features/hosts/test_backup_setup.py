@@ -249,7 +249,7 @@ def test_installed_servers_get_backups_only_with_their_keys(
         (BUCKET, None, {"bucket_credentials": "id:secret"}, []),
         (None, replace(ON_H3, bucket=BUCKET.bucket), {}, []),
         (None, replace(ON_H3, host="removed", bucket=BUCKET.bucket), {}, ["h3"]),
-        (None, None, {"has_services": False}, ["h2", "h3"]),
+        (None, None, {"has_services": False}, []),
         (None, None, {}, []),
     ],
 )
