@@ -1,14 +1,16 @@
 """A rollback keeps what operators have changed, and brings back the variables of the old code."""
 
+import json
 from collections.abc import Iterator
 
 import pytest
+from msgspec.structs import replace
 
 from agentd.execution.variables import executor_variables
 from flowctl.errors import Conflict, Refused
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control
-from flowctl.services.networks import restoring, undo, versions
+from flowctl.services.networks import applying, recipe_reading, restoring, undo, versions
 from tests.conformance.test_state_rollouts import NEW, OLD, apply, assignment, connect, deployed
 from tests.support.advice import run_command
 
@@ -57,6 +59,17 @@ def test_a_restore_without_a_release_undoes_the_changes_of_operators(me):
     assert processor(me) == before
 
 
+@pytest.mark.parametrize("line", ["restore n@2 -y", "undo -y"])
+def test_a_change_that_was_undone_keeps_no_value_of_the_release(me, line):
+    apply(me, OLD, timeout="5s")
+    apply(me, NEW, timeout="9s")
+    command(me, "update processor n/p --timeout 20s -y")
+    command(me, "undo -y")
+
+    command(me, line)
+    assert processor(me).timeout == 5
+
+
 def test_the_plan_names_what_stays_and_a_later_release_still_prevents_an_undo(me):
     apply(me, NEW)
     release = latest(me)
@@ -80,6 +93,21 @@ class Shop:
         self.releases += 1
         self.file.write_text("".join(f"{name}={value}\n" for name, value in variables.items()))
         apply(self.control, f"{OLD}\n# {self.releases}", env_file=str(self.file))
+
+    def release_password(self, place, value):
+        """Release DB_PASSWORD in a `file`, in `env`, as a `named` secret, or `plain` as 0.9.0 did."""
+        if place == "file":
+            return self.release(DB_PASSWORD=value)
+        if place == "named":
+            secret_values.set_value(self.control, "n/db", value)
+            value = {"secret": "db"}
+
+        self.releases += 1
+        keys = {"source": {"code": f"{OLD}\n# {self.releases}"}, "sockets": {"f": {}}}
+        document = {"network": "n", "processors": {"p": keys | {"env": {"DB_PASSWORD": value}}}}
+        recipe = recipe_reading.parse_recipe(json.dumps(document), "n.yaml", self.file.parent)
+        recipe = replace(recipe, keeps_variables=place == "plain")
+        return applying.apply(self.control, *applying.plan(self.control, [recipe]))
 
     @property
     def variables(self):
@@ -127,6 +155,38 @@ def test_a_secret_that_may_have_been_rotated_stops_the_rollback(shop):
     command(shop.control, "update processor n/p --env BANK_PASSWORD=second -y")
     restoring.restore(shop.control, "n@2")
     assert shop.variables["BANK_PASSWORD"] == "second"
+
+
+@pytest.mark.parametrize("lines", [["restore n@2"], ["undo", "redo", "undo"]], ids=" ".join)
+@pytest.mark.parametrize("places", ["file env", "env named", "plain env", "plain plain"])
+def test_a_secret_keeps_its_value_if_it_was_rotated_in_another_place(shop, places, lines):
+    for place, value in zip(places.split(), ("first", "second"), strict=True):
+        shop.release_password(place, value)
+
+    for line in lines:
+        command(shop.control, f"{line} -y")
+        assert shop.variables == {"DB_PASSWORD": "second"}
+    assert processor(shop.control).source.code == f"{OLD}\n# 1"
+
+
+@pytest.mark.parametrize(("place", "verb"), [("env", "restore"), ("plain", "undo")])
+def test_a_secret_that_has_moved_into_a_file_stops_the_rollback(shop, place, verb):
+    shop.release_password(place, "first")
+    shop.release_password("file", "second")
+    line = "restore n@2 -y" if verb == "restore" else f"undo {latest(shop.control).id} -y"
+    code, output = run_command(shop.control.for_user("cli"), line.split())
+    assert (code, "needs DB_PASSWORD" in output) == (5, True)
+
+    command(shop.control, "update processor n/p --env DB_PASSWORD=second -y")
+    command(shop.control, line)
+    assert shop.variables == {"DB_PASSWORD": "second"}
+
+
+def test_a_removed_secret_that_an_earlier_release_kept_in_the_version_returns(shop):
+    shop.release_password("plain", "first")
+    apply(shop.control, NEW)
+    restoring.restore(shop.control, "n@2")
+    assert shop.variables == {"DB_PASSWORD": "first"}
 
 
 def test_former_values_get_a_new_key_and_end_with_their_secret(shop):

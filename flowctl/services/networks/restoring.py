@@ -20,7 +20,7 @@ lazy from flowctl.services.networks import (
     stable_versions,
     waiting_work,
 )
-lazy from flowctl.services.sources import former_variables
+lazy from flowctl.services.sources import env_secrets, former_variables
 
 
 def plan(control: Control, text: str, *, force: bool = False) -> Plan:
@@ -46,8 +46,12 @@ def plan(control: Control, text: str, *, force: bool = False) -> Plan:
         version = target
         if version_address.processor:
             version = network_edits.with_processor_restored(target.processors[0])(present)
-        fields = rollbacks.set_by_operators(control, present, later) if is_rollback else []
-        if fields and present.processors:
+        if not (is_rollback and present.processors):
+            return version
+
+        fields = rollbacks.set_by_operators(control, present, later)
+        fields += rollbacks.secrets_of_today(control, present, version.processors)
+        if fields:
             version, kept[:] = operator_changes.kept_in_version(version, fields)
         return version
 
@@ -61,8 +65,8 @@ def plan(control: Control, text: str, *, force: bool = False) -> Plan:
     recipe = structs.replace(planned.recipe, checkout=_restored_checkout(control, version_address))
     planned = structs.replace(planned, recipe=recipe)
     planned = _with_variables(control, planned, version_address, force=force)
-    if kept:
-        planned = planned.with_notice(f"changed since, and kept: {first_of([*map(str, kept)], 10)}")
+    if names := [*dict.fromkeys(map(str, kept))]:
+        planned = planned.with_notice(f"changed since, and kept: {first_of(names, 10)}")
     if force:
         planned = waiting_work.forced(control, planned)
 
@@ -80,7 +84,9 @@ def _with_variables(
     if files is None or planned.stable is None:
         return planned
 
-    restored = require_existing(spec, version_address)
+    # The values that an earlier release has kept in the version are not stored as secrets yet.
+    processors = tuple(env_secrets.with_values(one, files) for one in spec.processors)
+    restored = structs.replace(spec, processors=processors)
     number = version_address.number or 0
     files.restored = former_variables.plan(control, planned.stable, restored, number, force=force)
     if not files.restored:

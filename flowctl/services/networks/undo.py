@@ -471,27 +471,34 @@ def _former_variables(
     if not (planned.present and entry.version and rollbacks.is_release(control, entry)):
         return {}
     changed = {change.name for change in planned.changes.of("processor")}
-    processors = tuple(spec for spec in planned.spec.processors if spec.name in changed)
-    target = replace(planned.spec, processors=processors)
+    present, target = (
+        replace(spec, processors=tuple(one for one in spec.processors if one.name in changed))
+        for spec in (planned.present.spec, planned.spec)
+    )
     version = entry.version if is_redo else entry.version - 1
-    return former_variables.plan(control, planned.present.spec, target, version, force=force)
+    return former_variables.plan(control, present, target, version, force=force)
 
 
 def _with_operator_changes(
     control: Control, entry: Entry, present: DesiredState | None
 ) -> tuple[Difference, ...]:
     """Return the differences of a change, so that the undo of a release keeps later settings."""
-    if (
-        present
-        and entry.version
-        and entry.action not in KEEP_CODE
-        and rollbacks.is_release(control, entry)
-    ):
-        with suppress(NotFound):  # a later change has expired
-            later = rollbacks.changes_after(control, entry.network, entry.version)
-            fields = rollbacks.set_by_operators(control, present.spec, later)
-            return operator_changes.kept_in_differences(entry.differences, fields)
-    return entry.differences
+    if not (present and entry.version) or entry.action in KEEP_CODE:
+        return entry.differences
+    if not rollbacks.is_release(control, entry):
+        return entry.differences
+
+    sides = [
+        decoding.convert(side, ProcessorSpec)
+        for change in entry.differences
+        for side in (change.before, change.after)
+        if change.kind == "processor" and side
+    ]
+    fields = rollbacks.secrets_of_today(control, present.spec, sides)
+    with suppress(NotFound):  # a later change has expired
+        later = rollbacks.changes_after(control, entry.network, entry.version)
+        fields += rollbacks.set_by_operators(control, present.spec, later)
+    return operator_changes.kept_in_differences(entry.differences, fields)
 
 
 def _as_plan(planned: _UndoPlan, *, force: bool) -> Plan:

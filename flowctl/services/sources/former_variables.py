@@ -1,12 +1,13 @@
 """Keeps the variables that a release removes from an `env_file`, and brings them back.
 
 A rollback gives the old code today's value of each variable that still exists, also if a secret has
-only got another name. Other variables get their last value. If that may be a secret that was
-rotated, the rollback is refused. No value is decrypted: see
+got another name, or has moved into `env`. Other variables get their last value. If that may be a
+secret that was rotated, the rollback is refused. No value is decrypted: see
 `model/networks/file_variables.py`.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
 from itertools import islice, product
 
 from msgspec.structs import replace
@@ -18,13 +19,12 @@ from flowctl.model.networks.file_variables import (
     ALL,
     Variables,
     former_name,
-    hash_of,
     last_version_of,
     variables_of,
     with_variables,
 )
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
-from flowctl.model.networks.hidden_variables import secret_name
+from flowctl.model.networks.hidden_variables import plain_secrets, secret_name
 from flowctl.model.networks.secret import Secret, SecretReference
 from flowctl.services.control import Control
 
@@ -83,12 +83,12 @@ def _renamings(
     if not set(removed).intersection(before.secrets):
         return {}
 
-    def successors(old: str) -> list[str]:
+    def candidates(old: str) -> list[str]:
         later = (new for new, since in after.since.items() if since > before.since[old])
         return [new for new in later if (new in after.secrets) == (old in before.secrets)]
 
     kept = {name: values[name] for name in before.since if name in values}
-    for choice in islice(product(*map(successors, removed)), _GUESSES):
+    for choice in islice(product(*map(candidates, removed)), _GUESSES):
         names = dict(zip(removed, choice, strict=True))
         if were_stored(kept | {old: values[new] for old, new in names.items()}):
             return {old: new for old, new in names.items() if old in before.secrets}
@@ -96,6 +96,32 @@ def _renamings(
 
 
 # A rollback
+
+
+def successors(
+    control: Control, present: NetworkSpec, earlier: Iterable[ProcessorSpec]
+) -> Iterator[tuple[str, str, str | SecretReference]]:
+    """Yield the secrets of earlier processors that `env` has in another form today.
+
+    Each is a processor, a variable, and the present entry of `env`. A secret that the user has
+    named is not among them, since it has today's value.
+    """
+    today = {
+        spec.name: {name: spec.env[name] for name in (*_references(spec), *plain_secrets(spec))}
+        for spec in present.processors
+    }
+    concerned = [spec for spec in earlier if today.get(spec.name)]
+    has_files = any(spec.env_file for spec in concerned)
+    stored = control.store.secrets.list_with_former(present.name) if has_files else []
+
+    for spec in concerned:
+        files = {file.secret for file in spec.env_file}
+        of_files = (variables_of(one.fingerprint) for one in stored if one.own_name in files)
+        in_files = {name for variables in of_files for name in variables.secrets} - spec.env.keys()
+
+        for name in sorted(today[spec.name].keys() & {*in_files, *_written_in_env(spec)}):
+            if today[spec.name][name] != spec.env.get(name):
+                yield spec.name, name, today[spec.name][name]
 
 
 def plan(
@@ -109,8 +135,10 @@ def plan(
         Refused: a variable has no value any more, or may have been rotated.
     """
     before = {spec.name: spec for spec in present.processors}
-    if not any(spec.secrets() for spec in target.processors):
+    if not any(spec.secrets() or plain_secrets(spec) for spec in target.processors):
         return {}
+    names = {spec.name for spec in target.processors}
+    later = [spec for spec in present.processors if spec.name not in names]
     stored = {one.name: one for one in control.store.secrets.list_with_former(target.name)}
 
     restored: Restored = {}
@@ -120,6 +148,8 @@ def plan(
         _refuse_missing(target.name, spec, now, stored)
         doubts += _replaced_in_env(spec, now, stored)
         doubts += _replaced_in_other_file(spec, now, stored)
+        for heir in [now] if spec.name in before else later:
+            doubts += _moved_from_env(spec, heir, stored)
         for name in {file.secret for file in spec.env_file} & stored.keys():
             history = _History(name, stored, version)
             if sources := history.sources(provided=spec.env):
@@ -196,6 +226,27 @@ def _references(spec: ProcessorSpec) -> dict[str, str]:
     return {name: one.secret for name, one in spec.env.items() if isinstance(one, SecretReference)}
 
 
+def _written_in_env(spec: ProcessorSpec) -> list[str]:
+    """Return the secret variables whose values the recipe had in `env`."""
+    # The secret of a renamed processor has its former name.
+    stored = (
+        name
+        for name, secret in _references(spec).items()
+        if secret == secret_name(spec.name, name) or fnmatchcase(secret, secret_name("*", name))
+    )
+    return [*plain_secrets(spec), *stored]
+
+
+def _values_in_env(spec: ProcessorSpec, stored: Mapping[str, Secret]) -> dict[str, str]:
+    """Return a text for each of these variables; equal texts mean equal values."""
+    values = {name: spec.env[name] for name in _written_in_env(spec)}
+    return {
+        name: value if isinstance(value, str) else stored[value.secret].fingerprint or value.secret
+        for name, value in values.items()
+        if isinstance(value, str) or value.secret in stored
+    }
+
+
 def _refuse_missing(
     network: str, spec: ProcessorSpec, present: ProcessorSpec, stored: Mapping[str, Secret]
 ) -> None:
@@ -216,16 +267,29 @@ def _replaced_in_env(
     """Yield the secrets written in `env` that are gone, while others with other values are new."""
 
     def only_in(one: ProcessorSpec, other: ProcessorSpec) -> dict[str, str]:
-        return {
-            name: hash_of(stored[secret].fingerprint)
-            for name, secret in _references(one).items()
-            if name not in other.env and secret in stored and secret == secret_name(one.name, name)
-        }
+        values = _values_in_env(one, stored)
+        return {name: value for name, value in values.items() if name not in other.env}
 
     added = only_in(present, spec)
     for name, value in only_in(spec, present).items():
         if value not in added.values():
             yield from ((name, successor) for successor in added)
+
+
+def _moved_from_env(
+    spec: ProcessorSpec, heir: ProcessorSpec, stored: Mapping[str, Secret]
+) -> Iterator[tuple[str, str]]:
+    """Yield the secrets written in `env` that a file or a later processor has today."""
+    today = _values_in_env(heir, stored)
+    files = [file for file in heir.env_file if file.secret in stored]
+
+    for name, value in _values_in_env(spec, stored).items():
+        if name not in heir.env:
+            for file in files:
+                if name in variables_of(stored[file.secret].fingerprint).since:
+                    yield name, f"it in {file.path or 'the shell'}"
+        elif heir.name != spec.name and today.get(name) != value:
+            yield name, f"it in {heir.name}"
 
 
 def _replaced_in_other_file(
