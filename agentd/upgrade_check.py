@@ -45,6 +45,8 @@ _AS_VARIABLE = (
     " (the earlier release refuses it in its file, so set it as a variable such as "
     "FLOWCTL_APP_USERS with `systemctl edit flowctl-agentd`)"
 )
+_LEFTOVERS_SCHEMA = 67
+"""The first schema that stores what withdrawn canaries have left; the database may be older."""
 _OWN_VERSION = f"{sys.version_info.major}.{sys.version_info.minor}"
 
 
@@ -116,7 +118,8 @@ def _assignments(control: Control, *, includes_stopped: bool) -> Iterator[Assign
     if includes_stopped:
         deployments += [_deployment(control, processor) for processor in _stopped(control)]
 
-    for assignment in fleet.assignments_of(deployments):
+    has_leftovers = control.store.schema()[0] >= _LEFTOVERS_SCHEMA
+    for assignment in fleet.assignments_of(deployments, with_leftovers=has_leftovers):
         yield assignment
         if assignment.canary:
             yield assignment.of_canary()

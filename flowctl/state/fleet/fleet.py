@@ -332,13 +332,11 @@ class Fleets(Repository):
         return assignments(self.database, self.deployments(agent=agent))
 
     @snapshot
-    def assignments_of(self, deployments: Sequence[Deployment]) -> list[Assignment]:
-        """Return the assignments of these deployments, which need not be stored.
-
-        They lack the code of withdrawn canaries, since the check of an upgrade reads them before
-        the migration.
-        """
-        return assignments(self.database, deployments, with_leftovers=False)
+    def assignments_of(
+        self, deployments: Sequence[Deployment], *, with_leftovers: bool = True
+    ) -> list[Assignment]:
+        """Return the assignments of these deployments, which need not be stored."""
+        return assignments(self.database, deployments, with_leftovers=with_leftovers)
 
     @snapshot
     def assignment(self, deployment_name: str, network: str) -> Assignment | None:
