@@ -149,7 +149,7 @@ def _counts(attempt: Attempt, rollout: Rollout) -> bool:
 
 
 def _running(control: Control, rollout: Rollout, now: datetime) -> Iterator[RunningCall]:
-    """Yield the longest running calls of both sides."""
+    """Yield the longest running calls of both sides, except the canary's in retried runs."""
 
     def read(version: int, processor: str = "") -> list[Call]:
         running = CallFilter(
@@ -163,6 +163,8 @@ def _running(control: Control, rollout: Rollout, now: datetime) -> Iterator[Runn
         return control.store.traffic.calls.page_after(running)[0]
 
     new = [call for call in read(rollout.version) if _owner(call) in rollout.previous]
+    retried = control.store.traffic.settlements.retried_runs({call.run_id for call in new})
+    new = [call for call in new if call.run_id not in retried]
     old = [call for name, version in rollout.previous.items() for call in read(version, name)]
     for call in (*new, *old):
         seconds = (now - (call.started_at or now)).total_seconds()

@@ -51,6 +51,8 @@ OVERDUE, HUNG = (5.0, 3), (60.0, 10)
 """A running call of the new version delays a promotion, or withdraws it, after these seconds and
 this multiple of the longest call of the old version.
 """
+LONGEST_REPAIR = 600.0
+"""Seconds for which rare failures of the old version may explain a long call of the new one."""
 
 TOLERATED_FAILURES, FATAL_FAILURES = 0.02, 0.5
 """The shares of the runs of a new socket that may fail after all retries: with more than the first
@@ -179,7 +181,7 @@ def _hangs(evidence: Evidence, running: Sequence[RunningCall]) -> Iterator[str]:
     counts = Counter(call.socket for call in hanging)
     for call in hanging:
         of_call = evidence.sockets.get(call.socket)
-        if of_call is None or _may_be_repaired(of_call, counts[call.socket]):
+        if of_call is None or _may_be_repaired(of_call, counts[call.socket], call.seconds):
             continue
 
         # In an outage, calls of the old version are blocked as well.
@@ -198,8 +200,12 @@ def _fails_less(socket: SocketEvidence) -> bool:
     return new.failed * old.calls < old.failed * max(1, new.calls)
 
 
-def _may_be_repaired(socket: SocketEvidence, hanging: int) -> bool:
+def _may_be_repaired(socket: SocketEvidence, hanging: int, seconds: float) -> bool:
     """Return whether so many long calls may be those that the old version would have failed."""
+    # Most versions fail now and then, and a deadlock of its only executor would never end a canary.
+    if socket.old.failed <= TOLERATED_FAILURES * socket.old.calls and seconds > LONGEST_REPAIR:
+        return False
+
     old = socket.old.calls, socket.old.failed
     new = socket.new.calls + hanging, socket.new.failed + hanging
     return _fails_less(socket) and _total_log_odds(old, new) < log(PROMOTION_ODDS)

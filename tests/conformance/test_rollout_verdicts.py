@@ -19,6 +19,7 @@ from flowctl.model.calls.values import JSON
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.evidence import evidence_of
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
+from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.planning import rollout_reports, verdict
 from flowctl.services.control import Control
@@ -32,6 +33,7 @@ from flowctl.services.networks import (
 from flowctl.services.networks.plans import Plan
 from flowctl.services.records import commit_events
 from flowctl.services.repairs import retrying, rollout_remedies
+from flowctl.state.calls.settlements import Repair, Settlement
 from flowctl.state.store import Store
 from schedulerd.rollouts import judge_all
 from tests.conformance.test_state_rollouts import (
@@ -274,6 +276,24 @@ def test_retries_by_users_do_not_count(release: Release) -> None:
     release.record(1)
     (sides,) = rollout_reports.sides(release.look(1))
     assert (sides.new.calls, sides.new.failed) == (1, 0)
+
+
+def test_a_long_retry_by_a_user_is_no_hanging_call(release: Release) -> None:
+    release.record(60)
+    traffic = release.owner.store.traffic
+    fields = {"network": "n", "socket": "p.f", "version": 2, "finished_at": None}
+    fields["started_at"] = release.owner.clock.now() - timedelta(minutes=5)
+
+    def begin(call: str) -> None:
+        running = stores.finished_commit(call, run_id=call, status=CallStatus.RUNNING, **fields)
+        traffic.recorder.begin([running.call])
+
+    begin("retry")
+    traffic.settlements.add([Settlement(CallId("retry"), Repair.RETRIED, CallId("retry"))])
+    assert release.look(60).is_active
+
+    begin("ordinary")
+    assert "p.f hangs" in release.look().reason
 
 
 def test_an_ended_rollout_keeps_no_checksums_of_runs(release: Release) -> None:

@@ -57,7 +57,7 @@ def finish_call(
     finished = _finish(route, message, outcome, received_at, jitter)
     finished.traceparent = message.traceparent
     finished.tracestate = message.tracestate
-    finished.is_retried = message.retried
+    finished.is_retried = message.retried or bool(message.for_canary)
     if message.plug == RESULT_PLUG:
         _record_as_relay(finished, message)
     return finished
@@ -166,7 +166,7 @@ def reject(
         finished = _track_unrepeatable(route, finished, message)
     finished.traceparent = message.traceparent
     finished.tracestate = message.tracestate
-    finished.is_retried = message.retried
+    finished.is_retried = message.retried or bool(message.for_canary)
     return finished
 
 

@@ -105,7 +105,7 @@ class Canary:
     def _is_full(self) -> bool:
         """Return whether too many calls wait; retries by users come in bulk, and do not count."""
         waiting = self.line.waiting
-        return len(waiting) >= MAX_WAITING and not any(call.message.retried for call in waiting)
+        return len(waiting) >= MAX_WAITING and not any(map(self.line.is_retry, waiting))
 
     def _read_build(self) -> None:
         path = Path(self._identity.status).with_suffix(".canary")

@@ -47,9 +47,14 @@ class CanaryLine:
         socket = call.route.socket.name
         if socket in self.side.old_sockets:
             return False
-        if socket in self.side.new_sockets or call.message.retried:
+        if socket in self.side.new_sockets or self.is_retry(call):
             return True
         return is_canary_run(call.message.run_id, self.side)
+
+    def is_retry(self, call: ActiveCall) -> bool:
+        """Return whether a call is a retry by a user, or follows from one during this canary."""
+        message = call.message
+        return message.retried or message.for_canary == self.side.processor.network_version > 0
 
     def take_from(
         self, waiting: deque[ActiveCall], arrived: Iterable[ActiveCall]

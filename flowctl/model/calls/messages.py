@@ -197,7 +197,7 @@ class RunAttributes(Struct, frozen=True, kw_only=True):
     due_zone: str = ""
     priority: str = ""
     cleans_up: bool = False
-    retried: bool = False
+    for_canary: int = 0
     sender: str = ""
 
 
@@ -338,7 +338,11 @@ class Message(Value, frozen=True, kw_only=True):
     does not concern it.
     """
     retried: bool = False
-    """It is the retry of a failed call by a user, or follows from one. A canary gets it."""
+    """It is the retry of a failed call by a user. Any canary gets it, as it may be the repair."""
+    for_canary: int = 0
+    """It follows from such a retry during the canary of this version. Only that canary gets it,
+    since the calls of a run may outlast many releases.
+    """
     sender: str = ""
     """The account or token of the role `caller` that has sent its run, and may read it."""
     expires: datetime | None = None

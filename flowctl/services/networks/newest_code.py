@@ -1,7 +1,7 @@
 """Keeps retries from the code that has failed them, while a later release still starts.
 
 Old executors serve until new ones have loaded. Once a canary serves, workers give it all retries
-(`Message.retried`).
+(`Message.retried` and `Message.for_canary`).
 """
 
 from collections.abc import Collection, Iterator
@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from flowctl.errors import Denied, Refused, TimedOut
 from flowctl.model.addresses import QueueName, address_of, network_of, processor_of, socket_of
-from flowctl.model.states import WorkerStatus
+from flowctl.model.states import DeploymentStatus, WorkerStatus
 from flowctl.services.control import Control
 lazy from flowctl.services import waiting
 
@@ -42,15 +42,27 @@ def require(control: Control, queues: Collection[QueueName]) -> None:
         ) from None
 
 
+def canary_versions(control: Control) -> dict[str, int]:
+    """Return the version of the canary of each network that has one."""
+    with suppress(Denied):
+        return {rollout.network: rollout.version for rollout in control.store.rollouts.active()}
+    return {}
+
+
 def _outdated(control: Control, chosen: Collection[tuple[str, str]]) -> Iterator[str]:
     """Yield those of the processors that have a worker without their newest code."""
     store = control.store
     for network in sorted({network for network, _ in chosen}):
         processors = {processor.name: processor for processor in store.flows.processors(network)}
         starting = {one.id for one in store.rollouts.active(network) if one.serving_at is None}
+        # The workers of a lost host keep their last report.
+        deployments = store.fleet.deployments(network=network)
+        lost = {one.name for one in deployments if one.status is DeploymentStatus.LOST}
+
         for worker in store.fleet.workers(network=network):
             processor = processors.get(worker.processor)
-            is_serving = worker.status in _SERVING and worker.executors
+            is_alive = worker.status in _SERVING and worker.deployment not in lost
+            is_serving = is_alive and worker.executors
             if not (processor and is_serving and (network, processor.name) in chosen):
                 continue
             if 0 <= worker.generation < processor.generation or processor.rollout in starting:

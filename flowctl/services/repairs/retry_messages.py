@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import structs
 
-from flowctl.model.addresses import QueueName, is_dead, live_queue, split_queue
+from flowctl.model.addresses import QueueName, is_dead, live_queue, network_of, split_queue
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Step
 from flowctl.model.calls.joining import JOIN_TIMEOUT
@@ -22,6 +22,7 @@ from flowctl.planning.canvas import at
 from flowctl.services.control import Control
 from flowctl.state.calls.retried_calls import Resend
 lazy from flowctl.services.calls import schedules
+lazy from flowctl.services.networks import newest_code
 lazy from flowctl.services.queues import dead_letters, queues
 lazy from flowctl.services.repairs import repeating, replaced_inputs, retry_checks
 
@@ -36,6 +37,7 @@ class RetryMessages:
         self._edited = edited
         self._once = once
         self._target = target
+        self._canaries = newest_code.canary_versions(control)
 
     def of_calls(self, calls: Sequence[Call], delay: float) -> list[Resend]:
         """Return the messages that retry these calls, and declare their queues."""
@@ -62,7 +64,12 @@ class RetryMessages:
         for (network, name), group in repeating.by_socket(self._control, others).items():
             resends += self._from_records(self._control.store.flows.socket(name, network), group)
 
-        return [resend._replace(outgoing=_as_retry(resend.outgoing, delay)) for resend in resends]
+        return [one._replace(outgoing=self._as_retry(one.outgoing, delay)) for one in resends]
+
+    def _as_retry(self, outgoing: Outgoing, delay: float) -> Outgoing:
+        canary = self._canaries.get(network_of(outgoing.queue), 0)
+        message = structs.replace(outgoing.message, retried=True, for_canary=canary)
+        return structs.replace(outgoing, message=message, delay=delay)
 
     def _from_letters(
         self, dead: QueueName, letters: Sequence[Message], calls: dict[str, Call]
@@ -143,11 +150,6 @@ class RetryMessages:
                 tracestate=failure.tracestate or "",
             )
         return message
-
-
-def _as_retry(outgoing: Outgoing, delay: float) -> Outgoing:
-    message = structs.replace(outgoing.message, retried=True)
-    return structs.replace(outgoing, message=message, delay=delay)
 
 
 def _as_same_step(control: Control, call: Call, message: Message, position: str) -> Message:

@@ -97,6 +97,19 @@ class Settlements(Repository):
         """Return the repairs of the calls of these runs."""
         return self._select(SettlementRow.run_id, run_ids)
 
+    @reading
+    def retried_runs(self, run_ids: Collection[str]) -> set[str]:
+        """Return those of these runs in which a user has retried a call."""
+        row = SettlementRow
+        is_retry = row.kind == Repair.RETRIED.value
+        return {
+            run_id
+            for chunk in chunks(sorted(run_ids))
+            for (run_id,) in select(
+                self.database, [row.run_id], among(self.database, row.run_id, chunk), is_retry
+            )
+        }
+
     def _select(self, column: object, values: Collection[str]) -> list[Settlement]:
         row = SettlementRow
         fields = [row.call_id, row.kind, row.successor]

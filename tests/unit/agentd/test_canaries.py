@@ -118,6 +118,18 @@ def test_a_retry_by_a_user_waits_for_the_canary_even_before_it_gets_runs() -> No
     assert (stable.started, canary.started) == ([plain], [early, late])
 
 
+def test_what_follows_from_a_retry_goes_only_to_the_canary_of_that_time() -> None:
+    canary = side(since=None)
+    canary = replace(canary, processor=replace(canary.processor, network_version=7))
+    line = CanaryLine(canary, Executors(1))
+    calls = [item(route(), CallState.RECEIVED) for _ in range(3)]
+    for call, version in zip(calls, (7, 5, 0), strict=True):
+        retry = replace(call.message, retried=True, for_canary=version)
+        call.message = retry.child(retry.id, retry)
+
+    assert [line.gets(call) for call in calls] == [True, False, False]
+
+
 def test_a_start_is_stored_when_the_side_of_its_call_has_room() -> None:
     stable = Executors(room=1)
     canary = Executors(room=0)

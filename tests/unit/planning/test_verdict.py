@@ -97,6 +97,18 @@ def test_long_calls_withdraw_a_repair_only_if_its_fewer_failures_do_not_explain_
     assert decide(evidence, ["price"], running, START + 100).action is action
 
 
+@pytest.mark.parametrize(("failures", "action"), [(0.01, Action.WITHDRAW), (0.2, Action.WAIT)])
+def test_rare_failures_of_the_old_version_do_not_explain_a_call_that_never_ends(
+    failures: float, action: Action
+) -> None:
+    evidence = observed(500, Code(failures=failures))
+    assert evidence.sockets["price.total"].old.failed
+
+    for seconds, expected in ((90, Action.WAIT), (700, action)):
+        running = [RunningCall("price.total", True, seconds)]
+        assert decide(evidence, ["price"], running, START + 1000).action is expected
+
+
 def test_three_times_some_microseconds_is_noise() -> None:
     assert actions(Code(0, 20e-6), Code(0, 60e-6), 120) == {Action.PROMOTE: 2}
 
