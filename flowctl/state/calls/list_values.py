@@ -71,11 +71,12 @@ class ListValues(Repository):
         unlisted = [id_ for id_ in ids if id_ not in times]
 
         if unlisted and (omitted := {*times, *self._by_position(network, item)} - {*ids}):
-            used = ReusedKeys(self.database).used(network, unlisted)
-            if new := [id_ for id_ in unlisted if id_ not in used]:
+            # A value whose key is free would run, although it may have been replaced meanwhile.
+            sent = self._with_work(network, {*unlisted}, set())
+            if new := [id_ for id_ in unlisted if id_ not in sent]:
                 under_way = {id_ for id_, at in times.items() if at > recent}
                 if lacking := self._with_work(network, omitted, under_way):
-                    return Replacement(lacking, new)
+                    return Replacement([*lacking.values()], new)
                 # They may have been replaced, so they are new if they return.
                 self._forget(network, item, omitted)
 
@@ -107,15 +108,19 @@ class ListValues(Repository):
         ids = [id_ for _, id_ in ListKeys(self.database).positions(network, item)]
         return [] if ids == [item.single_id] else ids
 
-    def _with_work(self, network: str, ids: Set[CallId], under_way: Set[CallId]) -> list[CallId]:
-        """Return the latest calls of those values whose keys are not free."""
+    def _with_work(
+        self, network: str, ids: Set[CallId], under_way: Set[CallId]
+    ) -> dict[CallId, CallId]:
+        """Return the latest calls of those values whose keys are not free, by their first IDs."""
         keys = ReusedKeys(self.database)
-        latest = list(keys.present(network, sorted(ids)).values())
+        present = keys.present(network, sorted(ids))
+        latest = list(present.values())
         taken = sorted(keys.used(network, latest) | (under_way & {*latest}))
 
         unrun = {id_ for (id_,) in look_up(self.database, _UNRUN, [(id_,) for id_ in taken])}
         free = unrun | keys.cancelled_unstarted(Recipient(network), taken, confirmed=True)
-        return [id_ for id_ in taken if id_ not in free]
+        with_work = {*taken} - free
+        return {first: last for first, last in present.items() if last in with_work}
 
     def _forget(self, network: str, item: KeyUse, ids: Collection[CallId]) -> None:
         row = TaskEntryRow

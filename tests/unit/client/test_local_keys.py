@@ -330,6 +330,19 @@ def test_a_value_that_was_given_up_may_be_replaced_once(flow, shop):
     assert shop.done == [1, 20]
 
 
+def test_a_cancelled_value_does_not_return_after_its_replacement(flow, shop):
+    _, cancelled = shop.charge.options(key="payroll", delay="1h").send_many([1, 2])
+    cancelled.cancel()
+    flow.advance("2h")
+
+    charge = shop.charge.options(key="payroll")
+    charge.send_many([1, 20])
+    with pytest.raises(KeyConflict):
+        charge.send_many([1, 2])
+    shop.payroll.send([1, 2])
+    assert (shop.done, len(refused(flow))) == ([1, 20], 1)
+
+
 def test_the_values_of_a_list_last_as_long_as_their_keys(flow, shop):
     charge = shop.charge.options(key="payroll")
     entries = flow._control.store.traffic.entries
