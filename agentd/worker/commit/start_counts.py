@@ -37,7 +37,7 @@ _SLOW_STARTS = 10
 """Lost starts after which trials begin in any case."""
 _LEAST_TRIAL = 2.0
 _RESERVE = 1.5
-_FIRST_CALM = 5.0
+_FIRST_CALM = 10.0
 """The most seconds for which other calls have the worker to themselves before a first trial."""
 _CALM_TRIALS = 2
 """After a lost trial, the next worker must live for so many times as long as that trial was."""

@@ -152,7 +152,7 @@ def test_a_call_is_tried_again_if_workers_also_die_without_it(history: str) -> N
 
 
 def test_after_a_lost_trial_the_worker_must_outlive_its_predecessors() -> None:
-    assert [after(history).calm for history in ("s", "ss", "sst", "sstt")] == [0, 5, 12, 12]
+    assert [after(history).calm for history in ("s", "ss", "sst", "sstt")] == [0, 6, 12, 12]
 
 
 @pytest.mark.parametrize("was_claimed", [False, True])
