@@ -121,6 +121,22 @@ def test_an_added_processor_stays_too_and_ends_with_its_network(me):
     assert socket_names(me) == ["p.f"]
 
 
+def test_the_processor_of_a_leftover_stays_while_a_call_waits(me):
+    others = {"q": python(OLD)}
+    apply_processors(me, others | {"p": python(OLD)})
+    added = others | {"p": python(WITH_G) | {"sockets": BOTH}}
+    rollout_ends.withdraw(me, serving(me, apply_processors(me, added, "10%").rollout), "fails")
+    command(me, "send n/p.g 1")
+    with pytest.raises(Refused, match=r"leave work behind: .* in n\.p\.g"):
+        apply_processors(me, others)
+    _, output = run_command(me.for_user("cli"), ["delete", "processor", "n/p", "-y"])
+    assert "flowctl delete processor n/p --force" in output
+
+    command(me, "queue purge n.p.g -y")
+    apply_processors(me, others)
+    assert socket_names(me) == ["q.f"]
+
+
 def test_the_account_of_a_scheduler_keeps_and_removes_leftovers(shared_postgres, tmp_path):
     with closing(Team(shared_postgres)) as team, connect(team.url(OWNER), tmp_path) as owner:
         team.add("boss", Role.SCHEDULER)

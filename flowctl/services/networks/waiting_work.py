@@ -14,9 +14,12 @@ from flowctl.base.text.formatting import first_of
 from flowctl.errors import Denied, Refused
 from flowctl.model.addresses import (
     QueueName,
+    SocketName,
     address_of,
     is_dead,
     network_of,
+    processor_of,
+    queue_of,
     short_name_of,
     socket_of,
 )
@@ -49,6 +52,7 @@ def check(control: Control, planned: Plan) -> None:
 
     found = [*_messages(control, planned), *_stored_work(control, planned, planned.changes)]
     found += _in_users(control, planned)
+    found += _in_leftovers(control, planned)
     if not found:
         return
 
@@ -112,6 +116,25 @@ def _stored_work(control: Control, planned: Plan, changes: Changes) -> Iterator[
         yield _Work(queue, sentence, f"delete the schedules with `flowctl schedule rm '{every}'`")
 
 
+def _in_leftovers(control: Control, planned: Plan) -> Iterator[_Work]:
+    """Yield the work for what withdrawn canaries have left in the processors that are removed."""
+    network = planned.changes.network
+    removed = {change.name for change in planned.changes.of("processor", "remove")}
+    leftovers = control.store.rollouts.leftovers(network) if removed else []
+    sockets = (SocketName(name) for left in leftovers for name in left.sockets)
+    queues = [queue_of(network, name) for name in sockets if processor_of(name) in removed]
+    if not queues:
+        return
+
+    for queue, count in backlog.count_left_by_removal(control, queues).items():
+        remedy = f"let the calls run, or discard them with `flowctl queue purge {queue}`"
+        yield _Work(queue, f"{waiting_text(count)} in {queue}", remedy)
+
+    for queue, runs in needed_steps.runs_by_queue(control, queues).items():
+        remedy = "let the runs end, or end them with `flowctl cancel --run RUN`"
+        yield _Work(queue, needed_steps.sentence(queue, runs), remedy)
+
+
 def _in_users(control: Control, planned: Plan) -> Iterator[_Work]:
     """Yield the messages in the copies of other networks, which use this one as a processor."""
     if not any(change.action == "remove" for change in planned.changes.changes):
@@ -143,8 +166,11 @@ def _forcing(planned: Plan, queue: QueueName) -> str:
     if network_of(queue) != planned.changes.network:
         return "to leave the work waiting, apply a recipe with --force"
 
+    name: str = socket_of(queue)
     kind = planned.words.socket if _is_socket(planned, queue) else "plug"
-    address = address_of(planned.changes.network, socket_of(queue))
+    if not any(change.name == name for change in planned.changes.changes):  # it is a leftover
+        kind, name = "processor", processor_of(socket_of(queue))
+    address = address_of(planned.changes.network, name)
     return f"to leave the work waiting: flowctl delete {kind} {address} --force"
 
 
