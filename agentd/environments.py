@@ -166,8 +166,8 @@ def _files_for(sandbox: Sandbox | None, files: str) -> str:
         return files
 
     in_home = Path(sandbox.user.home, IN_HOME, Path(files).name)
-    is_named = not sandbox.user.home.startswith(sandbox.folder)
-    return str(in_home) if is_named and not sandbox.container_user and in_home.is_dir() else files
+    is_in_home = sandbox.has_named_user and not sandbox.container_user and in_home.is_dir()
+    return str(in_home) if is_in_home else files
 
 
 def _fetch(

@@ -52,13 +52,13 @@ def install(
     def fill(work: Path) -> None:
         scratch = work.resolve() / "flowctl-build"
         scratch.mkdir()
-        runner = _Runner(scratch, packages, image, container, log)
+        runner = _Runner(scratch, packages, image, container, log, checkouts)
         if sandbox is None:
             _fill(work, runner.run, packages, log, clock)
             return
 
         for place in runner.local_packages():
-            if not any(map(Path(place).resolve().is_relative_to, own)):
+            if place not in checkouts:
                 sandbox.check_reach(place, is_mounted=True)
         sandbox.give(work)
 
@@ -72,7 +72,7 @@ def install(
             filling = partial(_fill, work, run, packages, _OpenLog(log, write), clock)
             sandbox.run_in_thread(filling, [work])
 
-    own = [Path(checkout).resolve() for checkout in sandbox.checkouts] if sandbox else []
+    checkouts = sandbox.checkouts if sandbox else ()
     build_once(folder, fill, clock=clock)
     if sandbox:
         sandbox.give(folder)  # a rollback of the host takes it away
@@ -114,6 +114,8 @@ class _Runner:
     image: Image
     container: Container
     log: BuildLog
+    checkouts: Sequence[str]
+    """Those that belong to the app."""
 
     def run(self, program: Sequence[str], what: str, more: Mapping[str, str], cwd: Path) -> str:
         host = tool_environment()
@@ -156,8 +158,10 @@ class _Runner:
         # them.
         is_podman = engine_name(self.image.engine) == "podman"
         user = "0" if is_podman else f"{os.getuid()}:{os.getgid()}"
+        writable = str(self.scratch)
         if isinstance(self.container, ConfinedContainer):
             user = self.container.user
+            writable = str(self.scratch.parent)  # a task could replace `scratch` by a link
         # Code without a network needs its packages all the same.
         network = "" if self.container.network == "none" else self.container.network
 
@@ -168,7 +172,7 @@ class _Runner:
             program,
             mounts={file: file for file in files},
             options=[
-                mount_option(str(self.scratch), str(self.scratch), is_writable=True),
+                mount_option(writable, writable, is_writable=True),
                 f"--workdir={cwd}",
                 f"--env=XDG_CACHE_HOME={self.scratch}/cache",
                 *(f"--env={name}" for name in names),
@@ -182,10 +186,14 @@ class _Runner:
         yield from self.local_packages()
 
     def local_packages(self) -> Iterator[str]:
-        """Yield the folders of this host that contain required packages."""
+        """Yield the folders of this host that contain required packages.
+
+        A checkout is taken whole, as a task could replace a folder in it by a link.
+        """
         for local in filter(None, map(local_package, self.packages.requirements)):
             path = Path(local.path)
-            yield str(path if path.is_dir() else path.parent)
+            around = filter(Path(os.path.normpath(path)).is_relative_to, self.checkouts)
+            yield next(around, str(path if path.is_dir() else path.parent))
 
 
 def _take_packages(environment: Path, folder: Path) -> None:

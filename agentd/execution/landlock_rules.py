@@ -33,8 +33,10 @@ class Protected(Struct, frozen=True, kw_only=True):
         return next((place for place in self.hidden if resolved.is_relative_to(place)), "")
 
     def holds(self, path: Path) -> str:
-        """Return a protected place below a folder; empty if there is none."""
+        """Return a protected place that a mount of a folder would show; else an empty text."""
         resolved = path.resolve()
+        if resolved.is_relative_to("/proc"):  # the variables and the files of other processes
+            return "/proc"
         return next((place for place in self.hidden if Path(place).is_relative_to(resolved)), "")
 
     def rules(self, own: Iterable[str], source: str, interpreter: str) -> list[Rule]:
@@ -47,25 +49,21 @@ class Protected(Struct, frozen=True, kw_only=True):
             rules += _beside(Path(place), READ, below, of_parents=LIST)
 
         if source:
-            rules += self._of_source(Path(source).resolve())
+            closed = [*self.hidden, *self.read_only]
+            rules += _beside(Path(source).resolve(), ALL, closed, of_parents=LIST)
         for prefix in _prefixes(interpreter):
             rules += self._of_interpreter(prefix)
 
         return [*rules, *((os.path.realpath(folder), ALL) for folder in own)]
 
-    def _of_source(self, folder: Path) -> Iterator[Rule]:
-        # A project may contain the environment in which flowctl is installed.
-        programs = [place for place in self.read_only if Path(place).parent != folder]
-        return _beside(folder, ALL, [*self.hidden, *programs], of_parents=LIST)
-
     def _of_interpreter(self, prefix: Path) -> Iterator[Rule]:
         # Tools such as uv and pyenv keep interpreters among the settings in the home.
-        closed = [
-            place
-            for place in self.hidden
-            if not (str(Path(place).parent) == self.home and Path(place).name.startswith("."))
-            or Path(place) == prefix
-        ]
+        above = {
+            str(folder)
+            for folder in prefix.parents
+            if str(folder.parent) == self.home and folder.name.startswith(".")
+        }
+        closed = [place for place in self.hidden if place not in above]
         return _beside(prefix, READ, closed, of_parents=LIST)
 
 

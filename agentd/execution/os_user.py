@@ -49,6 +49,24 @@ class OsUser:
         """Return whether the user may read, or also write, a place that is mounted for it."""
         return self._may(path, _READ) and (not writes or self._may(path, _WRITE))
 
+    def replaceable(self, path: Path) -> Path | None:
+        """Return the first place on the way to a path that the user could replace by a link."""
+        places = (place for way in (path, path.resolve()) for place in (*way.parents[::-1], way))
+        return next(filter(self._may_replace, places), None)
+
+    def _may_replace(self, path: Path) -> bool:
+        try:
+            folder = path.parent.stat()
+        except OSError:
+            return False
+
+        if folder.st_uid == self.uid:
+            return True
+        with suppress(OSError):
+            if folder.st_mode & stat.S_ISVTX and path.lstat().st_uid != self.uid:
+                return False
+        return self._may(path.parent, _WRITE)
+
     def _may(self, path: Path, right: int) -> bool:
         try:
             status = path.stat()

@@ -26,10 +26,15 @@ def close_entries(folder: Path, spared_mode: int = -1) -> None:
     """Let no other user read or write the entries of a folder that is to become a passage."""
     with suppress(FileNotFoundError), os.scandir(folder) as entries:
         for entry in entries:
-            with suppress(OSError):  # it has been removed, or is mounted read-only
-                mode = stat.S_IMODE(entry.stat(follow_symlinks=False).st_mode)
-                if mode & _OPEN_TO_OTHERS and mode != spared_mode and not entry.is_symlink():
-                    Path(entry).chmod(mode & 0o700)
+            close(Path(entry), spared_mode)
+
+
+def close(path: Path, spared_mode: int = -1) -> None:
+    """Let no other user read or write a file or a folder."""
+    with suppress(OSError):  # it has been removed, or is mounted read-only
+        mode = stat.S_IMODE(path.lstat().st_mode)
+        if mode & _OPEN_TO_OTHERS and mode != spared_mode and not path.is_symlink():
+            path.chmod(mode & 0o700)
 
 
 def give(top: Path, uid: int, gid: int) -> None:

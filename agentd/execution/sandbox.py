@@ -66,6 +66,11 @@ class Sandbox(Struct, frozen=True, kw_only=True):
         """The folder for its temporary files."""
         return f"{self.folder}/tmp"
 
+    @property
+    def has_named_user(self) -> bool:
+        """Whether `app_users` has chosen its user."""
+        return self.user is not None and not self.user.home.startswith(self.folder)
+
     def variables(self) -> dict[str, str]:
         """Return the variables that name its user and its folders."""
         login = self.user.environment() if self.user else {"HOME": f"{self.folder}/home"}
@@ -173,6 +178,9 @@ class Sandbox(Struct, frozen=True, kw_only=True):
                 f'that may: app_users = ["{self.network}=USER"] in the settings of the host',
             )
 
+        if is_mounted:
+            self._check_is_fixed(Path(path))
+
         if protected := self.protected:
             hidden = protected.hides(Path(path)) or (is_mounted and protected.holds(Path(path)))
             if hidden:
@@ -180,6 +188,14 @@ class Sandbox(Struct, frozen=True, kw_only=True):
                     f"{self.network} cannot use {path}: apps are kept from {hidden}",
                     remedy="move it to another folder, or upload the project",
                 )
+
+    def _check_is_fixed(self, path: Path) -> None:
+        """Refuse a folder that a task could replace by a link, which the engine would follow."""
+        if self.user and not self.has_named_user and (place := self.user.replaceable(path)):
+            raise Denied(
+                f"{self.network} cannot mount {path}: its tasks could replace {place}",
+                remedy=f"let only its owner write to {place.parent}, or upload the project",
+            )
 
     def container(self, declared: Container) -> Container:
         """Return a container as it runs in this sandbox.

@@ -4,41 +4,37 @@ An agent that can change its user gives each app one. Any other confines code wi
 that `app_users` maps to the user of the agent has no sandbox: the administrator trusts it.
 """
 
-import logging
 import os
+import stat
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from agentd.containers.engine import find_engine, is_rootless
 from agentd.execution import ownership
-from agentd.execution.landlock_rules import Protected
 from agentd.execution.launch import PROGRAM
 from agentd.execution.os_user import OsUser
 from agentd.execution.sandbox import Sandbox
-from agentd.host import lasting_folders, user_numbers, written_copies
+from agentd.host import lasting_folders, protected_places, user_numbers, written_copies
 from agentd.host.app_records import AppRecord, AppRecords
 from agentd.provisioning.interpreters import own_interpreter
 from flowctl.base.clock import Clock
 from flowctl.base.config import app_settings
-from flowctl.base.config.credentials import STORE
-from flowctl.base.config.installed_cluster import find_config_file
 from flowctl.base.config.settings import Settings
 from flowctl.base.daemons import systemd
 from flowctl.base.daemons.workers import running_workers
 from flowctl.base.system import procfs
-from flowctl.base.system.users import Account, find_user, is_root, own_id
-from flowctl.errors import Denied, FlowError, Unavailable
+from flowctl.base.system.users import Account, find_user, own_id
+from flowctl.errors import Denied, Unavailable
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import SourceKind
 from flowctl.portable.tasks.lasting_folder import IN_DATA
 from flowctl.services.control import Control
 lazy from agentd.runtime import confinement
-lazy from flowctl.services.values.stores import current_store
-
-_log = logging.getLogger(__name__)
 
 _CAPABILITIES = {
     "CAP_CHOWN": 0,
@@ -50,8 +46,6 @@ _CAPABILITIES = {
     "CAP_SYS_PTRACE": 19,
 }
 """The capabilities that users for apps need, with their numbers."""
-_OF_ROOT = ("/boot", "/etc", "/opt", "/usr", "/var/spool")
-"""Root owns these, and so could change them without any capability."""
 _OF_CONTAINERS = 0o777
 """The mode that releases up to 0.9.0 give to the lasting folder of an app with a container."""
 
@@ -88,6 +82,9 @@ class Isolation:
 
         for folder in self._passages():
             ownership.close_entries(folder)
+        home = self._settings.paths.data.parent
+        if self._settings.paths.config.parent == home:  # elsewhere, other daemons may need it
+            ownership.close(self._settings.paths.config)
         self._is_open = True
         self.keep_open()
 
@@ -137,13 +134,17 @@ class Isolation:
         record = self._record(control, network, app)
         folder = self.records.folder / app
         is_in_place = spec.source.kind in (SourceKind.PATH, SourceKind.COMMAND)
+        source = spec.source.path if is_in_place else ""
+        stores = protected_places.value_folders(control)
+        find_protected = partial(protected_places.find, control.settings, stores, network, source)
+
         sandbox = Sandbox(
             network=network,
             folder=str(folder),
             user=self._user(network, record, folder),
-            protected=_protected(control) if self.obstacle else None,
+            protected=find_protected() if self.obstacle else None,
             checkouts=record.checkouts,
-            source=spec.source.path if is_in_place else "",
+            source=source,
             volumes=app_settings.values_for(self._settings.allowed_volumes, network),
         )
 
@@ -151,6 +152,9 @@ class Isolation:
             sandbox.check_reach(sandbox.source, is_mounted=bool(spec.container.image))
         if spec.container.image:
             sandbox = replace(sandbox, container_user=_container_user(sandbox))
+        for store in stores:
+            _close_store(store, sandbox)
+
         self._prepare(sandbox)
         return sandbox
 
@@ -229,7 +233,11 @@ class Isolation:
     def _passages(self) -> list[Path]:
         """Return the folders of flowctl above those of apps."""
         paths = self._settings.paths
-        home = [paths.data.parent] if paths.data.name == "data" else []
+        above = paths.data.parent
+
+        # Any other folder above the data, such as `/` or `/srv`, has the files of other programs.
+        is_home = (paths.data, paths.run) == (above / "data", above / "run")
+        home = [above] if is_home and not _mode_of(above) & stat.S_IROTH else []
         return [folder.resolve() for folder in (*home, paths.data, paths.cache)]
 
     def _find_obstacle(self) -> str:
@@ -243,10 +251,40 @@ class Isolation:
         number = self._numbers.start
         anyone = OsUser("", number, number, (), "")
         passages = self._passages()
+        for folder in passages:
+            if _mode_of(folder) & stat.S_ISVTX:
+                return f"all users share {folder}"
+
         parents = (folder.parent / "*" for folder in passages if folder.parent not in passages)
         programs = (Path(sys.executable), Path(own_interpreter().path), PROGRAM)
         closed = filter(None, map(anyone.obstacle, (*programs, *parents)))
         return next((f"other users cannot open {place}" for place in closed), "")
+
+
+def _mode_of(path: Path) -> int:
+    """Return the mode of a file; 0 if it is missing."""
+    with suppress(OSError):
+        return path.stat().st_mode
+    return 0
+
+
+def _close_store(folder: Path, sandbox: Sandbox) -> None:
+    """Let no app list a store of large values; without their random names, it can open none.
+
+    Raises:
+        Denied: the agent may not change the folder.
+    """
+    user = sandbox.user
+    if user is None or not (mode := _mode_of(folder)) & stat.S_IROTH or user.obstacle(folder):
+        return
+
+    with suppress(OSError):
+        folder.chmod(stat.S_IMODE(mode) & ~stat.S_IROTH)
+    if _mode_of(folder) & stat.S_IROTH:
+        raise Denied(
+            f"{sandbox.network} could read the large values of all apps in {folder}",
+            remedy=f"chmod o-r {folder}",
+        )
 
 
 def _container_user(sandbox: Sandbox) -> str:
@@ -269,53 +307,3 @@ def _container_user(sandbox: Sandbox) -> str:
             remedy="remove the app from app_users, or give the agent an engine that runs as root",
         )
     return f"{uid - first + 1}:{gid - first + 1}"
-
-
-def _protected(control: Control) -> Protected:
-    home = Path(os.environ.get("HOME") or "/").resolve()
-    is_home = home != home.parent
-    settings_of_user = home.glob(".*") if is_home else ()
-
-    programs = [
-        sys.prefix,
-        sys.base_prefix,
-        str(PROGRAM.parents[2]),
-        *(_OF_ROOT if is_root() else ()),
-    ]
-    hidden = [*_files_of_flowctl(control), *filter(_is_not_a_link, settings_of_user)]
-    return Protected(
-        hidden=tuple(sorted({os.path.realpath(path) for path in hidden})),
-        read_only=tuple(sorted({os.path.realpath(path) for path in programs})),
-        home=str(home) if is_home else "",
-    )
-
-
-def _is_not_a_link(path: Path) -> bool:
-    return not path.is_symlink()
-
-
-def _files_of_flowctl(control: Control) -> Iterator[Path | str]:
-    """Yield the places with the keys, the passwords and the data of the cluster."""
-    settings = control.settings
-    paths = settings.paths
-    yield from (paths.data, paths.logs, paths.run, paths.cache, settings.secret_keys)
-
-    # Only if that is needed: a file that is later replaced beside a hidden one is hidden, too.
-    credentials = Path(os.environ.get("CREDENTIALS_DIRECTORY") or STORE)
-    for path in (paths.config, settings.config, STORE, credentials, Path(f"/run/user/{own_id()}")):
-        if os.access(path, os.R_OK) and (os.access(path, os.W_OK) or path == credentials):
-            yield path
-
-    for url in (settings.state, settings.broker):
-        scheme, _, file = url.partition(":///")
-        if scheme in ("sqlite", "embedded"):
-            yield from (file + ending for ending in ("", "-wal", "-shm", "-journal"))
-
-    if config := find_config_file():
-        yield config.parent
-
-    try:
-        if (store := current_store(control)).startswith("/"):
-            yield store
-    except FlowError as error:
-        _log.debug("the store of large values is unknown: %s", error)

@@ -16,7 +16,9 @@ import pytest
 
 from agentd.host import lasting_folders
 from flowctl.base.config.settings import load
+from flowctl.base.system import users
 from flowctl.base.system.folder_archive import CACHE_TAG
+from flowctl.base.system.users import Account
 from flowctl.broker.connect import open_broker
 from flowctl.errors import Unavailable
 from flowctl.features.backup.services import backups, task_files
@@ -280,3 +282,17 @@ def test_a_silent_host_is_named_unless_it_is_gone_and_has_a_copy(
         "on b: its agent does not answer for shop",
         "on c: its agent does not answer for shop",
     ]
+
+
+def test_the_files_of_a_person_who_runs_the_agent_are_copied_once(
+    store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    person = Account("ann", os.geteuid(), os.getegid(), str(tmp_path))
+    monkeypatch.setattr(users, "own_account", lambda: person)
+    settings = load({"HOME": person.home, "FLOWCTL_APP_USERS": f"*={person.uid}"})
+    control = Control(settings, store, LazyBroker(lambda: open_broker(settings.broker)))
+    stores.apply(store, stores.shop())
+    Path(lasting_folders.prepare(control, "shop", "laptop"), "ledger").touch()
+
+    assert saved_folders.save_all(control, "laptop") == []
+    assert list(store.saved_folders.copied()) == [FolderKey("shop", "laptop", "")]

@@ -362,7 +362,14 @@ def value_folder(control: Control, assignment: Assignment, identity: Identity) -
     shared = _make_value_folder(assignment.processor.spec, identity)
     has_user = bool(identity.sandbox and identity.sandbox.user)
     may_link = has_user or not identity.image  # root in a container could change a stored file
-    return ValueFolder(control, identity.network, shared, may_link=may_link, takes_files=has_user)
+    return ValueFolder(
+        control,
+        identity.network,
+        shared,
+        may_link=may_link,
+        takes_files=has_user,
+        is_confined=bool(identity.sandbox),
+    )
 
 
 def _make_value_folder(spec: ProcessorSpec, identity: Identity) -> Path:

@@ -36,7 +36,8 @@ class ValueFolder:
     """Its methods block, and raise the errors of `transfers`.
 
     With `may_link`, executors get no copies. With `takes_files`, they have another user, who must
-    not keep the right to change a stored file.
+    not keep the right to change a stored file. With `is_confined`, they may open less than the
+    worker.
     """
 
     def __init__(
@@ -47,7 +48,9 @@ class ValueFolder:
         *,
         may_link: bool,
         takes_files: bool = False,
+        is_confined: bool = False,
     ) -> None:
+        self._is_confined = is_confined
         self._takes_files = takes_files
         self._control = control
         self._network = network
@@ -76,7 +79,8 @@ class ValueFolder:
         if not call.route.socket.spec.schemas:
             return ()
 
-        reader = ValueReader(lambda value_id: f"{self._shared}/{value_id}{FETCHED}")
+        held: dict[str, Path] = {}
+        reader = ValueReader(lambda value_id: str(self._hold(value_id, held)))
         bodies = [part.body if part.content_type == JSON else b"" for part in call.input_parts()]
         references = (reference for body in bodies for reference in references_in(body))
         sizes = (reference["size"] for reference in references if reference["type"] not in FORMATS)
@@ -90,6 +94,25 @@ class ValueFolder:
             ]
         except (ValueError, LookupError, OSError, RecursionError) as error:
             raise Malformed(f"the input cannot be read: {error}") from error
+        finally:
+            delete(held.values())
+
+    def _hold(self, value_id: str, held: dict[str, Path]) -> Path:
+        """Return a path of a fetched value that no executor can turn into a link.
+
+        Raises:
+            OSError: an executor has removed or replaced it.
+        """
+        fetched = self._shared / f"{value_id}{FETCHED}"
+        if not self._is_confined:
+            return fetched
+
+        if value_id not in held:
+            held[value_id] = self._private / new_value_id()
+            os.link(fetched, held[value_id], follow_symlinks=False)
+        if not held[value_id].is_file(follow_symlinks=False):
+            raise OSError(f"a task has replaced the value {value_id}")
+        return held[value_id]
 
     def read_fields(self, fields: Iterable[StoredField]) -> dict[StoredField, Scalar | None]:
         """Return the values of fields inside stored values."""

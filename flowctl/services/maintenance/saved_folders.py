@@ -45,7 +45,7 @@ class SavingAnswer(Struct, frozen=True, kw_only=True):
 def save_all(control: Control, agent: str) -> list[str]:
     """Renew the copies of the folders that have changed on this host; return what they lack."""
     users = filter(None, map(find_user, app_settings.values_in(control.settings.app_users)))
-    owners = [None, *users]
+    owners = [None, *(user for user in users if user.uid != own_id())]
 
     problems = []
     for network in control.store.flows.networks():

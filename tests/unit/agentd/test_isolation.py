@@ -2,14 +2,22 @@
 
 import os
 import sqlite3
+import stat
+import sys
+import tempfile
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from agentd.execution import ownership
 from agentd.execution.landlock_rules import Protected
+from agentd.execution.os_user import OsUser
 from agentd.execution.sandbox import Sandbox
+from agentd.host import isolation, protected_places
 from agentd.host.app_records import AppRecords
 from agentd.host.isolation import Isolation
 from agentd.runtime import confinement
@@ -17,8 +25,9 @@ from flowctl.base.clock import SystemClock
 from flowctl.base.config.settings import load
 from flowctl.base.system import procfs
 from flowctl.errors import Denied, Misconfigured
-from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
 from flowctl.services.control import open_control
+from flowctl.services.values.configuration import set_store
 from tests.support import stores
 from tests.support.agent_transcript import make_assignment
 from tests.support.needs import need, need_root
@@ -33,16 +42,16 @@ def test_without_users_and_landlock_an_agent_serves_only_a_single_app(
     monkeypatch.setattr(confinement, "landlock_version", lambda: 0)
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
-    isolation = Isolation(settings, SystemClock())
+    host = Isolation(settings, SystemClock())
 
     with open_control(settings) as control:
         stores.migrate(control.store)
         stores.apply(control.store, NetworkSpec(name="shop"))
-        assert isolation.sandbox(control, make_assignment(), str) is None
+        assert host.sandbox(control, make_assignment(), str) is None
 
         stores.apply(control.store, NetworkSpec(name="books"))
         with pytest.raises(Denied, match=r"several apps.*lacks CAP_CHOWN.*no Landlock"):
-            isolation.sandbox(control, make_assignment(), str)
+            host.sandbox(control, make_assignment(), str)
 
 
 def test_a_stored_processor_with_run_as_opens_and_names_its_user(tmp_path: Path) -> None:
@@ -123,17 +132,175 @@ def test_no_folder_in_a_recipe_opens_the_files_of_flowctl(
         source=source and str(tmp_path / source),
     )
 
-    def opens(place: str) -> bool:
-        try:
-            os.close(os.open(tmp_path / place / "file", os.O_RDONLY))
-        except PermissionError:
-            return False
-        return True
+    def is_open(place: str) -> bool:
+        return opens(tmp_path / place / "file")
 
-    assert sandbox.run_in_thread(lambda: list(filter(opens, places))) == readable
-    assert all(map(opens, places))
+    assert sandbox.run_in_thread(lambda: list(filter(is_open, places))) == readable
+    assert all(map(is_open, places))
     with pytest.raises(Denied, match="apps are kept from"):
         sandbox.check_reach(str(tmp_path / "home/shop/link"))
+
+
+def opens(path: Path, flags: int = os.O_RDONLY) -> bool:
+    try:
+        os.close(os.open(path, flags))
+    except PermissionError:
+        return False
+    return True
+
+
+def confined(folder: Path, network: str = "shop", source: str = "", **settings: str) -> Sandbox:
+    """Return the sandbox that an agent with Landlock makes."""
+    need(confinement.landlock_version() > 0, "Landlock")
+    loaded = load({"FLOWCTL_HOME": str(folder / "agent"), **settings})
+    protected = protected_places.find(loaded, (), network, source)
+    return Sandbox(network=network, folder=str(folder / "app"), protected=protected, source=source)
+
+
+@pytest.fixture
+def public() -> Iterator[Path]:
+    """A folder that all users can read, unlike those of pytest."""
+    need_root()
+    with tempfile.TemporaryDirectory() as name:
+        Path(name).chmod(0o755)
+        yield Path(name)
+
+
+@pytest.fixture
+def has_users(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let an agent give users to apps, wherever the interpreter of the tests is."""
+    monkeypatch.setattr(isolation, "PROGRAM", Path("/bin/sh"))
+    monkeypatch.setattr(sys, "executable", "/bin/sh")
+    monkeypatch.setattr(isolation, "own_interpreter", lambda: SimpleNamespace(path="/bin/sh"))
+
+
+@pytest.mark.usefixtures("has_users")
+@pytest.mark.parametrize(
+    ("variable", "place"),
+    [("FLOWCTL_DATA", "srv/data"), ("FLOWCTL_HOME", "srv"), ("FLOWCTL_CACHE", "tmp")],
+)
+def test_an_agent_closes_no_folder_of_other_programs(
+    public: Path, variable: str, place: str
+) -> None:
+    modes = {"srv": 0o755, "srv/www": 0o755, "tmp": 0o1777, "tmp/www": 0o755}
+    for name, mode in modes.items():
+        (public / name).mkdir()
+        (public / name).chmod(mode)
+    settings = load({"FLOWCTL_HOME": str(public / "agent"), variable: str(public / place)})
+    settings.paths.make()
+
+    Isolation(settings, SystemClock()).open_folders()
+
+    assert {name: stat.S_IMODE((public / name).stat().st_mode) for name in modes} == modes
+
+
+@pytest.mark.usefixtures("has_users")
+def test_no_app_lists_a_present_or_former_store_of_large_values(public: Path) -> None:
+    settings = load({"FLOWCTL_HOME": str(public / "agent")})
+    settings.paths.make()
+    folders = [public / "former", public / "present"]
+
+    with open_control(settings) as control:
+        stores.migrate(control.store)
+        assignment = make_assignment()
+        stores.apply(control.store, NetworkSpec(name=assignment.processor.network))
+        for folder in folders:
+            folder.mkdir()
+            folder.chmod(0o777)
+            set_store(control, str(folder))
+        processor = assignment.processor
+        spec = replace(processor.spec, source=Source(kind=SourceKind.CODE))
+        assignment = replace(assignment, processor=replace(processor, spec=spec))
+
+        sandbox = Isolation(settings, SystemClock()).sandbox(control, assignment, lambda: "id")
+
+    assert sandbox is not None
+    assert sandbox.user is not None
+    assert sandbox.run_in_thread(lambda: list(filter(opens, [public, *folders]))) == [public]
+
+
+def test_no_container_mounts_a_folder_that_its_tasks_could_replace(public: Path) -> None:
+    user = OsUser("app", NUMBERS[0], NUMBERS[0], (), f"{public}/app/home")
+    sandbox = Sandbox(network="shop", folder=f"{public}/app", user=user)
+    for name in ("project", "own", "own/inner"):
+        (public / name).mkdir(0o755)
+    os.chown(public / "own", user.uid, user.gid)
+    (public / "own/link").symlink_to(public / "project")
+
+    for name in ("project", "own"):
+        sandbox.check_reach(str(public / name), is_mounted=True)
+    for name in ("own/inner", "own/link"):
+        sandbox.check_reach(str(public / name))
+        with pytest.raises(Denied, match="its tasks could replace"):
+            sandbox.check_reach(str(public / name), is_mounted=True)
+
+
+def test_landlock_hides_the_key_of_a_client_and_each_new_key_of_kubernetes(tmp_path: Path) -> None:
+    (volume := tmp_path / "keys").mkdir()
+    (volume / "..data").symlink_to("..first")
+    (keys := volume / "secret.keys").symlink_to("..data/secret.keys")
+    files = [keys, tmp_path / "client.key", tmp_path / "authority.pem"]
+    for file in files[1:]:
+        file.touch()
+    state = f"postgresql://localhost/x?sslkey={files[1]}&sslrootcert={files[2]}"
+    sandbox = confined(
+        tmp_path,
+        FLOWCTL_SECRET_KEYS=str(keys),
+        FLOWCTL_STATE=state,
+        FLOWCTL_BROKER="amqp://localhost/",
+    )
+
+    (volume / "..second").mkdir()
+    (volume / "..second/secret.keys").touch()
+    (volume / "..data").unlink()
+    (volume / "..data").symlink_to("..second")
+
+    assert sandbox.run_in_thread(lambda: list(filter(opens, files))) == files[2:]
+    with pytest.raises(Denied, match="kept from /proc"):
+        sandbox.check_reach("/proc", is_mounted=True)
+
+
+@pytest.mark.parametrize(
+    ("network", "installation", "may_write"),
+    [("shop", ".venv", True), ("shop--pr-1", ".venv", False), ("shop", "flowctl", False)],
+)
+def test_only_production_writes_beside_the_virtual_environment_of_its_project(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    network: str,
+    installation: str,
+    may_write: bool,
+) -> None:
+    project = tmp_path / "project"
+    (packages := project / installation / "lib/site-packages").mkdir(parents=True)
+    monkeypatch.setattr(sys, "prefix", str(project / installation))
+    monkeypatch.setattr(protected_places, "PROGRAM", packages / "agentd/runtime/executor.py")
+    sandbox = confined(tmp_path, network, str(project))
+
+    files = [project / "db.sqlite3-journal", project / installation / "pyvenv.cfg"]
+    written = sandbox.run_in_thread(lambda: [opens(file, os.O_CREAT | os.O_RDWR) for file in files])
+
+    assert written == [may_write] * 2
+
+
+def test_an_interpreter_in_the_home_opens_no_other_settings(tmp_path: Path) -> None:
+    need(confinement.landlock_version() > 0, "Landlock")
+    places = [tmp_path / ".pyenv/3.15", tmp_path / ".ssh"]
+    for folder in (*places, tmp_path):
+        (folder / "lib/python3.15").mkdir(parents=True)
+    hidden = (str(tmp_path / ".pyenv"), str(tmp_path / ".ssh"))
+    protected = Protected(hidden=hidden, read_only=(), home=str(tmp_path))
+
+    def readable(prefix: Path) -> list[Path]:
+        python = str(prefix / "bin/python")
+        own = str(tmp_path / "app")
+        sandbox = Sandbox(network="shop", folder=own, protected=protected, interpreter=python)
+        return sandbox.run_in_thread(lambda: [it for it in places if opens(it / "file")])
+
+    for folder in places:
+        (folder / "file").touch()
+
+    assert (readable(places[0]), readable(tmp_path)) == (places[:1], [])
 
 
 @pytest.mark.parametrize("text", ["orders", "shop=", "shop*=ann", "shop=ann shop=bo"])
