@@ -62,6 +62,13 @@ def checkout_of(
     return separate
 
 
+def is_of_another(paths: Paths, network_id: str, checkout: Path) -> bool:
+    """Return whether another network owns a checkout; a removed one may return with its name."""
+    with suppress(OSError):
+        return read_pointer(paths.data / _FOLDER / checkout.name).name != network_id
+    return False
+
+
 def _variant(name: str, user: str) -> str:
     digest = hashlib.sha256(f"{name} {user}".encode()).hexdigest()
     return digest[:_DIGITS] + name[_DIGITS:]

@@ -19,7 +19,13 @@ from agentd.execution import ownership
 from agentd.execution.launch import PROGRAM
 from agentd.execution.os_user import OsUser
 from agentd.execution.sandbox import Sandbox
-from agentd.host import lasting_folders, protected_places, user_numbers, written_copies
+from agentd.host import (
+    checkout_owners,
+    lasting_folders,
+    protected_places,
+    user_numbers,
+    written_copies,
+)
 from agentd.host.app_records import AppRecord, AppRecords
 from agentd.provisioning.interpreters import own_interpreter
 from flowctl.base.clock import Clock
@@ -136,6 +142,7 @@ class Isolation:
         is_in_place = spec.source.kind in (SourceKind.PATH, SourceKind.COMMAND)
         source = spec.source.path if is_in_place else ""
         stores = protected_places.value_folders(control)
+        is_foreign = partial(checkout_owners.is_of_another, self._settings.paths, app)
         find_protected = partial(protected_places.find, control.settings, stores, network, source)
 
         sandbox = Sandbox(
@@ -143,7 +150,7 @@ class Isolation:
             folder=str(folder),
             user=self._user(network, record, folder),
             protected=find_protected() if self.obstacle else None,
-            checkouts=record.checkouts,
+            checkouts=tuple(it for it in record.checkouts if not is_foreign(Path(it))),
             source=source,
             volumes=app_settings.values_for(self._settings.allowed_volumes, network),
         )

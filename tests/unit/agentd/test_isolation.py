@@ -7,6 +7,7 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing
+from datetime import datetime
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -19,12 +20,14 @@ from agentd.execution.os_user import OsUser
 from agentd.execution.sandbox import Sandbox
 from agentd.host import isolation, protected_places
 from agentd.host.app_records import AppRecords
+from agentd.host.checkout_owners import checkout_of
 from agentd.host.isolation import Isolation
 from agentd.runtime import confinement
 from flowctl.base.clock import SystemClock
 from flowctl.base.config.settings import load
 from flowctl.base.system import procfs
 from flowctl.errors import Denied, Misconfigured
+from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
 from flowctl.services.control import open_control
 from flowctl.services.values.configuration import set_store
@@ -149,6 +152,12 @@ def opens(path: Path, flags: int = os.O_RDONLY) -> bool:
     return True
 
 
+def without_files() -> Assignment:
+    assignment = make_assignment()
+    spec = replace(assignment.processor.spec, source=Source(kind=SourceKind.CODE))
+    return replace(assignment, processor=replace(assignment.processor, spec=spec))
+
+
 def confined(folder: Path, network: str = "shop", source: str = "", **settings: str) -> Sandbox:
     """Return the sandbox that an agent with Landlock makes."""
     need(confinement.landlock_version() > 0, "Landlock")
@@ -202,21 +211,36 @@ def test_no_app_lists_a_present_or_former_store_of_large_values(public: Path) ->
 
     with open_control(settings) as control:
         stores.migrate(control.store)
-        assignment = make_assignment()
+        assignment = without_files()
         stores.apply(control.store, NetworkSpec(name=assignment.processor.network))
         for folder in folders:
             folder.mkdir()
             folder.chmod(0o777)
             set_store(control, str(folder))
-        processor = assignment.processor
-        spec = replace(processor.spec, source=Source(kind=SourceKind.CODE))
-        assignment = replace(assignment, processor=replace(processor, spec=spec))
 
         sandbox = Isolation(settings, SystemClock()).sandbox(control, assignment, lambda: "id")
 
     assert sandbox is not None
     assert sandbox.user is not None
     assert sandbox.run_in_thread(lambda: list(filter(opens, [public, *folders]))) == [public]
+
+
+@pytest.mark.usefixtures("has_users")
+def test_an_app_does_not_take_a_former_checkout_from_its_new_owner(public: Path) -> None:
+    settings = load({"FLOWCTL_HOME": str(public / "agent")})
+    settings.paths.make()
+    host = Isolation(settings, SystemClock())
+    own, foreign = (
+        str(checkout_of(settings.paths, app, app * 40, datetime.now, SystemClock())) for app in "ab"
+    )
+    host.records.provide("a", NUMBERS, find_checkouts=lambda: (own, foreign), find_apps=tuple)
+
+    with open_control(settings) as control:
+        stores.migrate(control.store)
+        sandbox = host.sandbox(control, without_files(), lambda: "a")
+
+    assert sandbox is not None
+    assert sandbox.checkouts == (own,)
 
 
 def test_no_container_mounts_a_folder_that_its_tasks_could_replace(public: Path) -> None:
