@@ -201,11 +201,11 @@ class ReusedKeys(Repository):
         return ids
 
     def hand_over(
-        self, network: str, calls: Sequence[Call], new: Mapping[str, CallId]
+        self, network: str, calls: Sequence[Call], new: Mapping[CallId, CallId]
     ) -> set[CallId]:
         """Give the keys of calls to the `new` calls that do their work; return those with one."""
         # Many IDs have the form of those of keys, such as the IDs of scheduled calls.
-        holders = self.held_by(network, calls)
+        holders = self.held_by(network, calls) | self._released_by(network, calls)
         entries = look_up(self.database, _HAS_INPUT, [(id_, network) for id_ in holders.values()])
         with_input = {id_ for (id_,) in entries}
         holders = {first: last for first, last in holders.items() if last in with_input}
@@ -218,6 +218,13 @@ class ReusedKeys(Repository):
             where = [TaskEntryRow.network == network, TaskEntryRow.id == _INPUT + last]
             update(self.database, TaskEntryRow, where, id=_INPUT + new[last], at=now)
         return {new[last] for last in holders.values()}
+
+    def _released_by(self, network: str, calls: Sequence[Call]) -> dict[CallId, CallId]:
+        """Do the same as `held_by` for keys that were freed, and that no send has used since."""
+        former = {next_id(call.id): call.id for call in calls}
+        released = self._renewed(network, list(former))
+        used = self.used(network, list(released.values()))
+        return {first: former[id_] for first, id_ in released.items() if id_ not in used}
 
     def _point(self, network: str, ids: Mapping[CallId, CallId], delay: float) -> None:
         """Let the first IDs of keys lead to these calls."""
