@@ -9,7 +9,7 @@ from datetime import timedelta
 from flowctl.model.calls.runs import RunState
 from flowctl.model.ids import RunId
 from flowctl.services.control import Control
-from flowctl.state.calls.sent_calls import SENT
+from flowctl.state.calls.separate_runs import SENT
 
 _CLOCK_SKEW = 300.0
 """Seconds by which the clock of a worker may be behind."""

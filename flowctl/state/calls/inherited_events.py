@@ -9,7 +9,7 @@ new run has one. The output of each wait names its event.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -53,7 +53,7 @@ class Received(NamedTuple):
 def find(database: Database, waits: Sequence[HeldCall]) -> dict[CallId, str]:
     """Return the event that each of these waits inherits; the caller has locked the held calls."""
     origins = _origins(database, waits)
-    replaced = _replaced(database, {id_ for ids in origins.values() for id_ in ids})
+    replaced = replaced_by(database, {id_ for ids in origins.values() for id_ in ids})
     if not replaced:
         return {}
 
@@ -88,7 +88,7 @@ def earlier_waits(database: Database, waits: Sequence[HeldCall]) -> dict[str, Ca
     origins = _origins(database, waits)
     return {
         received.event: received.wait
-        for successor in _replaced(database, {id_ for ids in origins.values() for id_ in ids})
+        for successor in replaced_by(database, {id_ for ids in origins.values() for id_ in ids})
         for received in _of_predecessors(database, successor)
     }
 
@@ -117,12 +117,24 @@ def _canvas_of(position: str) -> str:
     return pointer.canvas if pointer else ""
 
 
-def _replaced(database: Database, ids: Collection[str]) -> dict[str, Mapping[str, set[str]]]:
+def replaced_by(database: Database, ids: Collection[str]) -> dict[str, Mapping[str, set[str]]]:
     """Return the calls that each of these repeats, by their runs, if there are any."""
     replaced: dict[str, defaultdict[str, set[str]]] = {}
     for successor, call_id, run_id in look_up(database, _REPLACED, [(id_,) for id_ in ids]):
         replaced.setdefault(successor, defaultdict(set))[run_id].add(call_id)
     return dict(replaced)
+
+
+def predecessors(database: Database, successor: str) -> Iterator[tuple[str, set[str]]]:
+    """Yield the runs that a call repeats, each with the repeated calls; then those they repeat."""
+    repeats = {successor}
+    read: set[str] = set()
+
+    while level := replaced_by(database, repeats - read):
+        read |= repeats
+        for run_id, sources in (pair for by_run in level.values() for pair in by_run.items()):
+            yield run_id, sources
+            repeats |= {run_id, *sources}
 
 
 def _of_predecessors(database: Database, successor: str) -> list[Received]:
@@ -132,16 +144,11 @@ def _of_predecessors(database: Database, successor: str) -> list[Received]:
     """
     events: list[Received] = []
     seen: set[str] = set()
-    repeats = {successor}
-    read: set[str] = set()
 
-    while level := _replaced(database, repeats - read):
-        read |= repeats
-        for run_id, sources in (pair for by_run in level.values() for pair in by_run.items()):
-            received = [one for one in _received_in(database, run_id) if one.event not in seen]
-            events += _made_again(database, received, sources)
-            seen.update(one.event for one in received)
-            repeats |= {run_id, *sources}
+    for run_id, sources in predecessors(database, successor):
+        received = [one for one in _received_in(database, run_id) if one.event not in seen]
+        events += _made_again(database, received, sources)
+        seen.update(one.event for one in received)
     return events
 
 

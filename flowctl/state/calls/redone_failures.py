@@ -45,6 +45,17 @@ class Redone(NamedTuple):
     """Whether a gather, a join or a running composition still waits for its retry."""
 
 
+def settle_replays(database: Database, successors: Mapping[CallId, CallId]) -> None:
+    """Record the replays of calls, and settle the failures that these do again."""
+    redone = find(database, successors)
+    _free_places(database, redone)
+
+    repairs = [Settlement(old, Repair.REPLAYED, new) for old, new in successors.items()]
+    Settlements(database).add(repairs)
+    record(database, redone, Repair.REPLAYED)
+    _renew_keys(database, redone)
+
+
 def find(database: Database, successors: Mapping[CallId, CallId]) -> list[Redone]:
     """Return what the new calls do again; they are given by the calls that they repeat."""
     rows = look_up(database, _RUN_WITH_LOSS, [(id_,) for id_ in successors])
@@ -106,7 +117,7 @@ def _is_failure(call: Placed) -> bool:
     return call.status is CallStatus.FAILED and is_listed
 
 
-def free_places(database: Database, redone: Sequence[Redone]) -> None:
+def _free_places(database: Database, redone: Sequence[Redone]) -> None:
     """Close the failed compositions that keep places in limits, which their repeats need."""
     rows = CanvasRows(database)
     ended = [one.call.id for one in redone if _is_failure(one.call) and not one.is_awaited]
@@ -115,7 +126,7 @@ def free_places(database: Database, redone: Sequence[Redone]) -> None:
         Closing(rows, CANCELLED).cancel(canvas)
 
 
-def renew_keys(database: Database, redone: Sequence[Redone]) -> None:
+def _renew_keys(database: Database, redone: Sequence[Redone]) -> None:
     """Let the new run send the calls with keys again that have started without a result."""
     by_network = defaultdict[str, list[CallId]](list)
     for call, _, has_key, _ in redone:

@@ -1,8 +1,7 @@
 """Records the calls that functions sent as queued, in the commit of their senders.
 
 So they count in their run at once, and a key that is on record is not sent a second time. A call
-that is sent as `separate` starts a run. It has no parent, and is no output; only an event names its
-sender.
+that is sent as `separate` starts a run. It has no parent, and is no output (`separate_runs.py`).
 
 `sender` is the outcome of the sending call. Its `sent` has the new records, and its `outgoing`
 their messages. A send whose ID is taken, as by the same idempotency key, is dropped, or gets a new
@@ -17,7 +16,7 @@ from collections.abc import Collection, Mapping, Sequence
 from msgspec import structs
 
 from flowctl.base.text.approval_links import hide_links
-from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.calls import Call
 from flowctl.model.calls.cancellation_keys import Recipient
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Message
@@ -28,16 +27,14 @@ from flowctl.state.calls.call_rows import FIRST, write_calls
 from flowctl.state.db.bulk_sql import look_up, upsert
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import update, write_events
+from flowctl.state.db.rows import update
 from flowctl.state.db.traffic_tables import CallRow
 lazy from flowctl.model.calls import dropped_sends, keyed_inputs
 lazy from flowctl.portable.tasks.list_keys import split_item_key
-lazy from flowctl.state.calls import key_conflicts, reused_keys
+lazy from flowctl.state.calls import key_conflicts, reused_keys, separate_runs
 lazy from flowctl.state.calls.list_keys import ListKeys
 lazy from flowctl.state.calls.restarted_keys import RestartedKeys
 
-SENT = "sent"
-"""The action of the event that names the sender of a separate call."""
 _SENT = """SELECT parent FROM "call"
 WHERE parent {among} AND parent <> '' AND plug = '' AND replays = ''"""
 _DELAYED = "SELECT message_id FROM timer WHERE message_id = {0}"
@@ -74,29 +71,14 @@ def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
         else:
             _drop(database, sender, repeats)
 
-    _note_senders(database, senders)
+    _record_separate_runs(database, senders)
 
 
-def _note_senders(database: Database, senders: Sequence[Finished]) -> None:
-    """Write an event for each separate call; it belongs to the run of its sender."""
-    events = [
-        Event(
-            id=0,
-            at=database.clock.now(),
-            kind="call",
-            object=first.id,
-            action=SENT,
-            note=f"by call {sender.call.id} of {sender.call.socket}",
-            network=first.network,
-            run_id=sender.call.run_id,
-        )
-        for sender in senders
-        if sender.call.status is not CallStatus.QUEUED  # else no call has sent them
-        for first in sender.separate_calls
-    ]
-
-    if events:
-        write_events(database, events)
+def _record_separate_runs(database: Database, senders: Sequence[Finished]) -> None:
+    # No call has sent those of a `QUEUED` sender.
+    calls = (sender for sender in senders if sender.call.status is not CallStatus.QUEUED)
+    if with_runs := [sender for sender in calls if sender.separate_calls]:
+        separate_runs.record(database, with_runs)
 
 
 def count_sent_earlier(database: Database, outcomes: Sequence[Finished]) -> Mapping[str, int]:

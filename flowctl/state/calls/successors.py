@@ -15,7 +15,6 @@ from flowctl.state.calls.calls import Calls
 from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.restarted_keys import RestartedKeys, RestartPlan
 from flowctl.state.calls.reused_keys import ReusedKeys
-from flowctl.state.calls.settlements import Repair, Settlement, Settlements
 from flowctl.state.db.database import Repository, idempotent_writing, writing
 lazy from flowctl.state.calls import outbox, redone_failures
 
@@ -72,18 +71,11 @@ class Successors(Repository):
 
     def _record_replays(self, replays: Sequence[Call | Message]) -> set[CallId]:
         """Settle the replayed calls; return the replays that take over the keys of failed ones."""
-        database = self.database
-        repairs = [Settlement(CallId(new.replays), Repair.REPLAYED, new.id) for new in replays]
-        redone = redone_failures.find(database, {row.call_id: row.successor for row in repairs})
-        redone_failures.free_places(database, redone)
+        successors = {CallId(new.replays): new.id for new in replays}
+        redone_failures.settle_replays(self.database, successors)
 
-        Settlements(database).add(repairs)
-        redone_failures.record(database, redone, Repair.REPLAYED)
-        redone_failures.renew_keys(database, redone)
-
-        successors: dict[str, CallId] = {new.replays: new.id for new in replays}
         failed = defaultdict[str, list[Call]](list)
-        for call in Calls(self.database).ended_calls([repair.call_id for repair in repairs]):
+        for call in Calls(self.database).ended_calls(list(successors)):
             if call.status in (CallStatus.FAILED, CallStatus.CANCELLED):
                 failed[call.network].append(call)
 
