@@ -59,11 +59,11 @@ lazy from flowctl.model.calls.keyed_inputs import fingerprint_of, fingerprints_o
 lazy from flowctl.portable.formats.fingerprints import Fingerprint
 lazy from flowctl.services.calls import json_text
 lazy from flowctl.services.calls.argument_checks import check as check_arguments
+lazy from flowctl.services.calls.restarts import restart as restart_call
 lazy from flowctl.services.calls.sent_events import check as check_events
 lazy from flowctl.services.networks.parameters import refuse_incomplete
 lazy from flowctl.services.queues import stored_calls
 lazy from flowctl.services.records import keys, repeated_keys
-lazy from flowctl.services.repairs.restarts import restart as restart_call
 lazy from flowctl.services.values.payloads import store_payloads
 lazy from flowctl.services.values.sent_references import checked as checked_references
 lazy from flowctl.services.values.stored_fields import for_sender as stored_fields_for_sender

@@ -58,13 +58,12 @@ from flowctl.services.control import Control
 from flowctl.services.outages import committing, needing_database, sending
 lazy from flowctl.recipe.syntax import expression
 lazy from flowctl.services import object_names
-lazy from flowctl.services.calls import publishing
+lazy from flowctl.services.calls import publishing, restarts
 lazy from flowctl.services.networks import sockets
 lazy from flowctl.services.records import canvas_keys, keys, repeated_keys, send_warnings
-lazy from flowctl.services.repairs.restarts import plan as plan_restart
 
 if TYPE_CHECKING:
-    from flowctl.state.calls.restarted_keys import RestartPlan
+    from flowctl.services.calls.restarts import PlannedRestart
 
 MOST_NODES = 100_000
 """The maximum number of nodes of a tree; a segment makes many calls with one node."""
@@ -83,7 +82,7 @@ class PreparedCanvases(Struct, frozen=True):
     key: str = ""
     inputs: Fingerprints = {}
     """Empty without a key."""
-    restart: RestartPlan | None = None
+    restart: PlannedRestart | None = None
 
     def ids(self) -> list[CallId]:
         """Return the calls that represent each canvas as a whole."""
@@ -245,24 +244,25 @@ def _plan_restart(
     options: SendOptions,
     network: str,
     step_sockets: Sequence[Socket],
-) -> tuple[list[CallId], RestartPlan | None]:
+) -> tuple[list[CallId], PlannedRestart | None]:
     """Return the IDs that canvases have after a restart of their keys, and its plan."""
     if not options.restart_failed:
         return ids, None
 
     control.may_write(Right.SEND, network)
-    planned = plan_restart(control, ids)
-    if planned.successors:  # the new ID has no record that shows whose key this is
-        canvas_keys.refuse_other_work(control, options.key, min(planned.successors), step_sockets)
-    return [planned.successors.get(id_, id_) for id_ in ids], planned
+    planned = restarts.plan_canvases(control, ids)
+    successors = planned.keys.successors
+    if successors:  # the new ID has no record that shows whose key this is
+        canvas_keys.refuse_other_work(control, options.key, min(successors), step_sockets)
+    return [successors.get(id_, id_) for id_ in ids], planned
 
 
 def _commit(control: Control, prepared: PreparedCanvases) -> Committed:
     """Store canvases, together with the settlements of the failures that they repair."""
     traffic = control.store.traffic
     launches = prepared.launches
-    if prepared.restart and prepared.restart.successors:
-        return traffic.successors.launch_restarts(prepared.restart, launches)
+    if prepared.restart and prepared.restart.keys.successors:
+        return restarts.launch(control, prepared.restart, launches)
     if any(launch.call.replays for launch in launches):
         return traffic.successors.launch_replays(launches)
 

@@ -1,7 +1,8 @@
 """One `plan` and one `carry_out` for all repairs: retrying, replaying, restarting and giving up.
 
 `plan` only reads, and makes all decisions. An interface shows the plan, asks its user, and passes
-it to `carry_out`. The repairs are `Retry`, `Replay`, `ReplayMatching`, `Restart` and `GiveUp`.
+it to `carry_out`. The repairs are `Retry`, `Replay`, `ReplayMatching` and `GiveUp`; a send makes
+those of `calls/restarts.py`.
 """
 
 from collections import Counter
@@ -12,6 +13,7 @@ from typing import NamedTuple, Protocol
 from flowctl.errors import Refused
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.commits import Committed
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.repeats import Repeat
 from flowctl.model.calls.replay_plans import ReplayPlan
@@ -85,6 +87,8 @@ class Repaired:
     """For a retry, the number of calls that each queue receives."""
     stored: Sequence[Outgoing] = ()
     """For a restart, the messages that its send is to publish."""
+    committed: Committed | None = None
+    """For a restart of canvases, the commit that has started them."""
 
 
 class Repair(Protocol):

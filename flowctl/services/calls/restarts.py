@@ -1,16 +1,16 @@
 """Sends with `restart_failed`: after all checks, the keys of failed work get new calls.
 
 `state/calls/restarted_keys.py` has the rules. Its transaction also stores the new messages, so a
-restart is accepted even if its queue is full. A composition is restarted by the transaction that
-launches it, after the same `plan`.
+restart is accepted even if its queue is full. These are repairs for `repairs/plans.py`.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from msgspec import structs
 
 from flowctl.errors import Denied, FlowError
+from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, RunId
@@ -25,9 +25,12 @@ lazy from flowctl.services.records import send_warnings, tags
 
 _SUBJECT = "a send that restarts failed work"
 
+type PlannedRestart = RepairPlan
+"""What a send keeps between the plan and its commit."""
 
-def plan(control: Control, ids: Sequence[CallId]) -> RestartPlan:
-    """Return which of the present calls of some keys a restart replaces; change nothing.
+
+def _prepare(control: Control, ids: Sequence[CallId], planned: RepairPlan) -> None:
+    """Find which of the present calls of some keys to replace; the warnings name the others.
 
     Raises:
         Denied: the account may only call.
@@ -39,13 +42,17 @@ def plan(control: Control, ids: Sequence[CallId]) -> RestartPlan:
             f"nothing was sent: {account.name} may only call, and cannot restart failed work",
             remedy="use an account with the right `send`",
         )
+
+    traffic = control.store.traffic
     with needing_database(control, _SUBJECT):
-        planned = control.store.traffic.restarts.plan(ids)
-        if planned.inherits_events:
+        planned.keys = traffic.restarts.plan(ids)
+        planned.warnings = list(planned.keys.warnings)
+        if replaced := list(planned.keys.successors):
+            planned.calls = traffic.calls.find(replaced)
+        if planned.keys.inherits_events:
             control.store.fleet.refuse_older_daemons(
                 "the restart of a run that has waited for events"
             )
-        return planned
 
 
 @dataclass(frozen=True)
@@ -57,12 +64,8 @@ class Restart:
     delay: float
 
     def prepare(self, control: Control, planned: RepairPlan) -> None:
-        """Find the calls to replace; the warnings name those that cannot start again."""
-        planned.keys = plan(control, [message.id for message in self.messages])
-        planned.warnings = list(planned.keys.warnings)
-        if replaced := list(planned.keys.successors):
-            with needing_database(control, _SUBJECT):
-                planned.calls = control.store.traffic.calls.find(replaced)
+        """Find the calls to replace."""
+        _prepare(control, [message.id for message in self.messages], planned)
 
     def apply(self, control: Control, planned: RepairPlan, _progress: Progress) -> Repaired:
         """Settle the failures, and store the new messages."""
@@ -88,6 +91,39 @@ class Restart:
             error.note_send([_with_new_id(message, keys).id for message in self.messages])
             raise
         return Repaired(len(stored), stored=stored)
+
+
+@dataclass(frozen=True)
+class RestartCanvases:
+    """Replaces the failed canvases with these IDs, which are those of a key."""
+
+    ids: Sequence[CallId]
+    launches: Sequence[Finished] = ()
+    """The new canvases, which take their IDs from the plan."""
+
+    def prepare(self, control: Control, planned: RepairPlan) -> None:
+        """Find the canvases to replace."""
+        _prepare(control, self.ids, planned)
+
+    def apply(self, control: Control, planned: RepairPlan, _progress: Progress) -> Repaired:
+        """Settle the failures, and start the new canvases."""
+        committed = control.store.traffic.successors.launch_restarts(planned.keys, self.launches)
+        return Repaired(len(planned.keys.successors), committed=committed)
+
+
+def plan_canvases(control: Control, ids: Sequence[CallId]) -> PlannedRestart:
+    """Return the plan for the restart of canvases, or raise its refusal."""
+    planned = plans.plan(control, RestartCanvases(ids))
+    planned.require_accepted()
+    return planned
+
+
+def launch(control: Control, planned: PlannedRestart, launches: Sequence[Finished]) -> Committed:
+    """Carry out the result of `plan_canvases` with these canvases."""
+    repair = RestartCanvases(list(planned.keys.successors), launches)
+    committed = plans.carry_out(control, replace(planned, repair=repair)).committed
+    assert committed is not None, "a restart of canvases commits them"
+    return committed
 
 
 def restart(
