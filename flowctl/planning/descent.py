@@ -139,6 +139,11 @@ class Descent:
         earlier = self._earlier.get(call_id, ())
         return [node for node, link in earlier if link in links and isinstance(node, str)]
 
+    def targets(self, call_id: str, links: Set[Link]) -> list[str]:
+        """Return the calls that follow directly from a call."""
+        later = self._later.get(call_id, ())
+        return [node for node, link in later if link in links and isinstance(node, str)]
+
     def has_key(self, call_id: str) -> bool:
         """Return whether a function has sent a call with a key; a retry of it is no such call."""
         call = self.calls.get(call_id)

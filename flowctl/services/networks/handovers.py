@@ -15,10 +15,13 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import JOINED_BY
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
+from flowctl.planning.descent import Descent, Link
 from flowctl.services.control import Control
 
 _HANDED_OVER = (CallStatus.SUPERSEDED, CallStatus.JOINED)
 _OF_VALUES = (CallStatus.WAITING, CallStatus.JOINED)
+_MADE = frozenset({Link.SENT, Link.KEYED, Link.STEP, Link.REPEATED})
+"""Without the links of joins: a caller needs the one call that took its value."""
 
 
 class _Run:
@@ -28,21 +31,18 @@ class _Run:
         traffic = control.store.traffic
         state = traffic.runs.state(run_id)  # first: calls may follow
         self.is_at_rest = state is not None and state.is_at_rest
-        self.calls = traffic.calls.run(run_id)
+        self.calls: dict[str, Call] = {call.id: call for call in traffic.calls.run(run_id)}
+        self.descent = Descent(self.calls.values())
 
-        self.results = defaultdict[str, list[Call]](list)
-        """The children and retries of each call."""
         self.receivers = defaultdict[str, list[Call]](list)
         """By socket, the calls that may have received values of its join or gather."""
 
-        for call in self.calls:
-            for source in filter(None, (call.parent, call.replays)):
-                self.results[source].append(call)
+        for call in self.calls.values():
             is_value = call.status in _OF_VALUES and call.started_at is None
             if not (is_value or call.replays):
                 self.receivers[call.socket].append(call)
 
-        values = [call.id for call in self.calls if call.status is CallStatus.JOINED]
+        values = [id_ for id_, call in self.calls.items() if call.status is CallStatus.JOINED]
         self.joined_by = dict(traffic.joins.links(values, JOINED_BY)) if values else {}
 
 
@@ -64,9 +64,8 @@ class Handovers:
 
         handed_over = CallFilter(run_id=run_id, status=_HANDED_OVER, limit=1)
         if control.store.traffic.calls.page(handed_over)[0]:
-            self._add_with_descendants(
-                [call for call in self._read_run(run_id).calls if call.status in _HANDED_OVER]
-            )
+            calls = self._read_run(run_id).calls.values()
+            self._add_with_descendants([call for call in calls if call.status in _HANDED_OVER])
         while self._joined_in_run:
             self._follow_join(self._joined_in_run.popleft())
 
@@ -78,7 +77,9 @@ class Handovers:
                 self.calls[call.id] = call
                 run = self._read_run(call.run_id)
                 self.is_complete &= run.is_at_rest and call.status is not CallStatus.WAITING
-                pending += [*run.results[call.id], *self._successors(call, run)]
+                made = run.descent.targets(call.id, _MADE)
+                pending += [run.calls[id_] for id_ in made if id_ in run.calls]
+                pending += self._successors(call, run)
 
     def _successors(self, call: Call, run: _Run) -> list[Call]:
         """Return the calls that have taken over from a call."""
