@@ -2,8 +2,8 @@
 
 For example, `price` and `stock` feed the join `bill`, and only a call of `price` is replayed. That
 call is the `source`. With `by: run`, the recorded value of `stock` can be sent again beside it.
-With `by` a field, the join stays incomplete. Without `by`, it would take the `stock` of another
-run. A join with `latest` needs nothing.
+With `by` a field, the join stays incomplete, unless `stock` is replayed too.
+Without `by`, it would take the `stock` of another run. A join with `latest` needs nothing.
 """
 
 from collections import defaultdict
@@ -22,7 +22,9 @@ class Lack(Enum):
     """The consequence of values that a replay cannot send."""
 
     INCOMPLETE = auto()
-    """The join waits, or the gather gets a part of its list."""
+    """The join waits."""
+    PART_OF_LIST = auto()
+    """The gather gets a part of its list."""
     OUT_OF_STEP = auto()
     """The join takes a value of another run, and so would every later one."""
 
@@ -44,18 +46,26 @@ class JoinSocket(NamedTuple):
         spec = self.socket.spec
         is_gather = any(plug.spec.gather for plug in self.plugs)
         for source, calls in by_source.items():
-            given = {call.plug if spec.wait_all else call.argument for call in calls}
-            missing = self._needed() - given if any(given) else set()
+            given = self.arguments(calls)
+            missing = self.needed() - given if any(given) else set()
             if not source or spec.join.mode is JoinMode.LATEST:
                 continue
-            if spec.join.field or (is_gather and len(by_source) > 1):
-                yield source, Lack.INCOMPLETE
+            if spec.join.field:
+                if missing:
+                    yield source, Lack.INCOMPLETE
+            elif is_gather and len(by_source) > 1:
+                yield source, Lack.PART_OF_LIST
             elif missing and spec.join.by_run:
                 yield source, self._values(missing, by_source) or Lack.INCOMPLETE
             elif missing:
                 yield source, Lack.OUT_OF_STEP
 
-    def _needed(self) -> set[str]:
+    def arguments(self, calls: Iterable[Call]) -> set[str]:
+        """Return what these values give to the join."""
+        return {call.plug if self.socket.spec.wait_all else call.argument for call in calls}
+
+    def needed(self) -> set[str]:
+        """Return the `arguments` of a complete join."""
         if self.socket.spec.wait_all:
             return {plug.name for plug in self.plugs}
         if task := self.socket.task:

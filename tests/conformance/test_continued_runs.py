@@ -1,22 +1,28 @@
 """A replay or restart continues the work of its run: later steps, events, keys and failures."""
 
+import io
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
 from json import loads
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from flowctl import App, Handle, LocalFlow
+from flowctl.cli.frame import progress
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.cluster.access import Role
+from flowctl.model.ids import CallId, new_id
 from flowctl.services.calls import calls
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
 from flowctl.services.repairs import failed_calls, unhandled_failures
+from flowctl.state.calls import redone_failures, separate_runs
+from flowctl.state.db.drivers import Mode
 from tests.apps.billing_app import (
     BROKEN,
     DONE,
@@ -218,6 +224,93 @@ def test_an_event_that_the_replay_sends_again_is_not_inherited(flow: LocalFlow) 
 
 
 @on_sqlite
+@pytest.mark.parametrize("sent_between", [False, True])
+def test_a_replay_takes_a_freed_key_unless_it_was_used(flow: LocalFlow, sent_between: bool) -> None:
+    handle = fail("a", lambda: charge.s("a") | notify.s("shipped"), key="order")
+    run(flow, "errors", "rm", step_of(handle, "charge"))
+    resent = [run_plan.options(key="order").send("a").id] if sent_between else []
+
+    run(flow, "replay", handle.id)
+    (replayed,) = flow._control.store.traffic.settlements.replay_runs([handle.id])[handle.id]
+    restarted = run_plan.options(key="order", restart_failed=True).send("a")
+
+    assert [restarted.id] == (resent or [replayed])
+    assert DONE.count("a") == 1 + sent_between
+
+
+@pytest.mark.parametrize("repeat", ["replay", "restart"])
+def test_a_separate_run_that_is_sent_again_is_a_replay(flow: LocalFlow, repeat: str) -> None:
+    separate = run_plan.options(separate=True)
+    names = ["paid", "paid", "broken", "not sent again"]
+    PLANS["paid"] = lambda: transfers.wait(1)
+    PLANS["broken"] = PLANS["not sent again"] = lambda: charge.send("a").id
+    PLANS["other"] = lambda: transfers.wait(1)
+
+    def plan() -> Any:
+        for name in names:
+            separate.send(name)
+        return charge.s("a").catch(undo)
+
+    for account in "xy":
+        transfers.send({"order": 1, "account": account})
+    first = fail("a", plan, key="k")
+    flow.advance("1m")
+    assert len(letters(flow)) == 2
+
+    names[-1] = "other"
+    if repeat == "replay":
+        run(flow, "replay", first.id)
+    else:
+        run_plan.options(key="k", restart_failed=True).send("a")
+    flow.advance("1m")
+
+    assert sorted(results_of_waits(flow)) == ["waiting", "x", "x", "y", "y"]
+    assert (len(letters(flow)), set(errors(flow))) == (1, letters(flow))
+    assert DONE == ["undo", "a", "a"]
+
+
+@on_sqlite
+def test_a_replay_by_version_skips_what_would_end_at_a_gather(flow: LocalFlow) -> None:
+    flow.load(invoices)
+    for names in ("abc", "d"):
+        split.send(names)
+    version = ("replay", "--ran-by", "invoices/tasks@1", "-y")
+
+    _, text = run(flow, *version, "--task", "invoices/tasks.price")
+    assert ("4 calls (" in text, "a gather or join would not run again" in text) == (True, True)
+    assert "nothing to repeat" in text
+
+    run(flow, *version)
+    assert sorted(DONE) == ["abc", "abc", "d", "d"]
+
+
+@on_sqlite
+@pytest.mark.parametrize(
+    "words", ["errors retry --all", "errors rm --all", "cancel --tag tenant=a"]
+)
+def test_a_long_repair_shows_its_progress(
+    flow: LocalFlow, monkeypatch: pytest.MonkeyPatch, words: str
+) -> None:
+    BROKEN.add("a")
+    for _ in range(3):
+        notify.send("a")
+    BROKEN.clear()
+
+    class Terminal(io.StringIO):
+        def isatty(self) -> bool:
+            return True
+
+    terminal = Terminal()
+    monkeypatch.setattr(progress, "sys", SimpleNamespace(stderr=terminal))
+    monkeypatch.setattr(progress, "_FIRST_COUNT", 0.0)
+    monkeypatch.setattr(progress, "_BAR_EVERY", 0.0)
+
+    assert run(flow, *words.split(), "-y")[0] == 0
+    assert f"\r[{'#' * 30}]  3 of 3 " in terminal.getvalue()
+    assert errors(flow) == []
+
+
+@on_sqlite
 def test_a_replay_by_tag_leaves_the_other_orders_of_the_run(flow: LocalFlow) -> None:
     PLANS["all"] = lambda: [notify.send(tenant).id for tenant in "abc"]
     run_plan.send("all")
@@ -241,6 +334,32 @@ def test_a_replay_leaves_no_gather_waiting(flow: LocalFlow, named: str) -> None:
 
     assert (DONE, errors(flow)) == (["abc"], [])
     assert not flow._control.store.traffic.open_runs.among([handle.id])
+
+
+def test_an_agent_settles_the_failures_of_a_separate_run(
+    postgres_server: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with (
+        closing(Team(postgres_server)) as team,
+        local_flow_on(team.url(OWNER), monkeypatch) as local,
+    ):
+        local.load(app)
+        team.add("repairing_agent", Role.AGENT)
+        PLANS["inner"] = lambda: [charge.options(key="a").send("a").id, exclusive.send("a").id]
+        handle = fail("a", lambda: run_plan.options(separate=True).send("inner").id)
+        assert len(letters(local)) == 2
+
+        with team.store("repairing_agent") as store:
+            database = store._database
+
+            def settle() -> None:
+                (former,) = separate_runs._sent_by(database, handle.id)
+                redone_failures.settle_replays(database, {former.id: CallId(new_id())})
+
+            database.run(settle, Mode.WRITE)
+
+        assert (errors(local), letters(local)) == ([], set())
+        local.failures()
 
 
 @pytest.mark.parametrize("repeat", ["replay", "restart"])

@@ -22,6 +22,7 @@ class Skip(StrEnum):
     CLEAN_UP = "clean_up"  # a retry of a failed handler could undo its new run
     OTHER_WORK = "other_work"  # it shares its run with the tag, but not only its work
     JOIN = "join"  # a join would pair its result with a value of another run
+    INCOMPLETE = "incomplete"  # its result would end at a gather or join, without the other values
     REMOVED = "removed"  # its socket was removed
     NO_INPUT = "no_input"  # its input is not recorded
 
@@ -58,7 +59,7 @@ class ReplayPlan:
     skipped: dict[Skip, list[CallId]] = field(default_factory=lambda: defaultdict(list))
     reached: dict[str, Reached] = field(default_factory=lambda: defaultdict(Reached))
     joins: Counter[str] = field(default_factory=Counter)
-    """Calls by the socket that combined their results with values that cannot be sent again."""
+    """Named calls, by the socket that combined their results with values that stay behind."""
     join_values: dict[str, list[JoinValue]] = field(default_factory=lambda: defaultdict(list))
     """By the call that they accompany."""
     warnings: list[str] = field(default_factory=list)

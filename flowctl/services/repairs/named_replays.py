@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import Refused
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import DIVERGED, Payload
@@ -68,9 +69,18 @@ def plan(
     warnings = (
         earlier_replays.replay_warning(control, as_new_runs),
         handled_failures.retry_warning(control, retried),
+        "" if alone else _join_warning(joins, as_new_runs),
     )
     planned.warnings = list(filter(None, warnings))
     return planned
+
+
+def _join_warning(joins: JoinEffects, calls: Sequence[Call]) -> str:
+    """Warn of a join by a field; it is no refusal, since each value needs a replay of its own."""
+    if not (waiting := joins.left_waiting({call.id for call in calls})):
+        return ""
+    ids = first_of(sorted(id_[:12] for id_ in waiting))
+    return f"the new result of {ids} waits in a join until the other values are sent again"
 
 
 def _is_retry(control: Control, call: Call, *, is_edited: bool) -> bool:

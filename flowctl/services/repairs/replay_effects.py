@@ -5,7 +5,7 @@ up one aspect of these batches. A join by a field connects runs, so a call can b
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from flowctl.model.addresses import Address, address_of, has_socket, short_name_of
@@ -15,7 +15,7 @@ from flowctl.model.calls.joining import JOINED_BY
 from flowctl.model.calls.replay_plans import JoinValue, Reached
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.descent import CAUSED, Descent, Wiring, keyless_processors
-from flowctl.planning.replay_joins import Lack, join_sockets
+from flowctl.planning.replay_joins import JoinSocket, Lack, join_sockets
 from flowctl.services.control import Control
 lazy from flowctl.services.networks import renamed_queues
 
@@ -118,6 +118,20 @@ class Followers:
             counts.failed += 1
 
 
+class _FieldJoin(NamedTuple):
+    """Values that have met in a join by a field."""
+
+    needed: set[str]
+    given: dict[str, set[str]]
+    """Their arguments, by the selected call that they followed from, or ""."""
+
+    def incomplete(self, replayed: Set[str], skipped: Set[str]) -> list[str]:
+        """Return the replayed calls that give values to the join, unless it gets all."""
+        origins = [id_ for id_ in self.given if id_ in replayed and id_ not in skipped]
+        arguments = {argument for id_ in origins for argument in self.given[id_]}
+        return [] if arguments >= self.needed else origins
+
+
 class JoinEffects:
     """Finds what each join would lack if a selected call ran again as a new run.
 
@@ -130,6 +144,8 @@ class JoinEffects:
         self._join_sockets = join_sockets(flows.sockets(), flows.plugs())
         self._effects: dict[tuple[str, str], Lack | list[JoinValue]] = {}
         """By the ID of the selected call, and the address of the join."""
+        self._by_field: dict[tuple[str, str], _FieldJoin] = {}
+        """By the run in which the values have met, and the address of the join."""
 
     def add(self, batch: RunBatch) -> None:
         """Find the effects on the joins in the runs of a batch."""
@@ -141,6 +157,35 @@ class JoinEffects:
             if join := self._join_sockets.get(sockets[call.id]):
                 for origin_id, effect in join.effects(calls_by_origin):
                     self._effects[origin_id, address_of(*sockets[call.id])] = effect
+                if join.socket.spec.join.field:
+                    self._add_values(batch, join, calls_by_origin)
+
+    def _add_values(
+        self, batch: RunBatch, join: JoinSocket, calls_by_origin: Mapping[str, Sequence[Call]]
+    ) -> None:
+        for origin_id, values in calls_by_origin.items():
+            for value in values:
+                taker = batch.calls.get(batch.descent.wiring.joined.get(value.id, ""), value)
+                place = taker.run_id, join.socket.address
+                met = self._by_field.setdefault(place, _FieldJoin(join.needed(), defaultdict(set)))
+                met.given[origin_id] |= join.arguments([value])
+
+    def left_waiting(self, call_ids: Set[str]) -> set[str]:
+        """Return the calls whose new results would wait in a join, if all of these are replayed."""
+        _, lacking = self._of_calls(call_ids)
+        by_field = {address for _, address in self._by_field}
+        incomplete = {key for key, lack in lacking.items() if lack is Lack.INCOMPLETE}
+        waiting = {id_ for id_, address in incomplete if address not in by_field}
+
+        # In a join by a field, the results of several replays can meet.
+        while further := {
+            id_
+            for (_, address), met in self._by_field.items()
+            for id_ in met.incomplete(call_ids, waiting)
+            if (id_, address) in incomplete
+        }:
+            waiting |= further
+        return waiting
 
     def mispaired_ids(self) -> set[str]:
         """Return the selected calls whose new result would be joined with another run's value."""
@@ -148,6 +193,12 @@ class JoinEffects:
 
     def of_replays(self, call_ids: Set[str]) -> tuple[dict[str, list[JoinValue]], Counter[str]]:
         """Return `ReplayPlan.join_values` and `ReplayPlan.joins` for the replays of these calls."""
+        values_by_call, lacking = self._of_calls(call_ids)
+        return values_by_call, Counter(address for _, address in lacking)
+
+    def _of_calls(
+        self, call_ids: Set[str]
+    ) -> tuple[dict[str, list[JoinValue]], dict[tuple[str, str], Lack]]:
         effects = {key: effect for key, effect in self._effects.items() if key[0] in call_ids}
         # All values of one join are recorded in the input of one call.
         join_calls = [
@@ -155,13 +206,15 @@ class JoinEffects:
         ]
         unrecorded = self._control.store.traffic.calls.without_input(join_calls)
         values_by_call: dict[str, list[JoinValue]] = defaultdict(list)
-        incomplete_joins = Counter[str]()
+        lacking: dict[tuple[str, str], Lack] = {}
         for (call_id, socket), effect in effects.items():
-            if isinstance(effect, list) and effect[0].recorded_in not in unrecorded:
-                values_by_call[call_id] += effect
+            if isinstance(effect, Lack):
+                lacking[call_id, socket] = effect
+            elif effect[0].recorded_in in unrecorded:
+                lacking[call_id, socket] = Lack.INCOMPLETE
             else:
-                incomplete_joins[socket] += 1
-        return values_by_call, incomplete_joins
+                values_by_call[call_id] += effect
+        return values_by_call, lacking
 
 
 def with_failed_clean_ups(

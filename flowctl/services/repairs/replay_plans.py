@@ -36,6 +36,7 @@ lazy from flowctl.services.repairs import (
     handled_failures,
     repeat_events,
     repeating,
+    replayed_joins,
     reported_failures,
     retry_checks,
 )
@@ -76,6 +77,7 @@ def plan(control: Control, call_filter: CallFilter) -> ReplayPlan:
     finished = [c for c in remaining if c.id not in skips and c.status is not CallStatus.FAILED]
     undoing = with_failed_clean_ups(control, followers, finished)
     skips |= {call.id: Skip.CLEAN_UP for call in finished if call.id in undoing}
+    skips |= _incomplete(control, [call for call in finished if call.id not in skips], joins)
     skips |= redundant.following_replays([call for call in remaining if call.id not in skips])
     skips |= dict.fromkeys(of_others, Skip.OTHER_WORK)
 
@@ -91,7 +93,7 @@ def plan(control: Control, call_filter: CallFilter) -> ReplayPlan:
     planned.retried = {call.id for call in planned.calls if call.status is CallStatus.FAILED}
     as_new_runs = [call for call in planned.calls if call.id not in planned.retried]
     refuse_older_daemons(control, followers, as_new_runs)
-    planned.join_values, planned.joins = joins.of_replays({call.id for call in as_new_runs})
+    planned.join_values, _ = joins.of_replays({call.id for call in as_new_runs})
     planned.warnings = [
         *_version_warnings(processors, call_filter, planned, redundant.has_own_calls),
         *filter(None, [handled_failures.retry_warning(control, planned.calls)]),
@@ -222,6 +224,21 @@ def _unrepeatable(
     skip(Skip.JOIN, (call for call in not_failed if call.id in mispaired_ids))
     skip(Skip.NO_INPUT, _without_input(control, [call for call in calls if call.id not in skips]))
     return skips
+
+
+def _incomplete(control: Control, calls: Sequence[Call], joins: JoinEffects) -> dict[str, Skip]:
+    """Return the calls whose new results would end at a gather or join, which keeps the old."""
+    join_values, _ = joins.of_replays({call.id for call in calls})
+    later_calls = [call for call in calls if str(call.id) != call.run_id]
+
+    ending: set[str] = set()
+    for (network, name), own in repeating.by_socket(control, later_calls).items():
+        around = repeating.collectors_around(control, control.store.flows.socket(name, network))
+        gathers = replayed_joins.gathers(around)
+        ending.update(call.id for call in own if (gathers if call.id in join_values else around))
+
+    waiting = joins.left_waiting({call.id for call in calls} - ending)
+    return dict.fromkeys(ending | waiting, Skip.INCOMPLETE)
 
 
 def _without_input(control: Control, calls: Sequence[Call]) -> list[Call]:

@@ -23,7 +23,8 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
-from flowctl.services.repairs import failed_calls, replay_plans, replay_sending, replays
+from flowctl.services.repairs import failed_calls, plans, replay_plans, replay_sending, replays
+from flowctl.services.repairs.replaying import Replay
 from tests.support import stores
 from tests.support.replays import replay
 from tests.support.stores import NOON, apply, call, message, shop
@@ -165,8 +166,21 @@ def test_a_join_across_runs_is_not_put_out_of_step(control: Control) -> None:
 def test_a_faulty_value_is_not_sent_to_a_join_again(control: Control) -> None:
     joined_run(control, Join(by_run=True), other_version=7)
     planned = plan(control)
-    assert (chosen(planned), planned.join_values) == (["a", "b"], {})
-    assert "shop/store.save combined the results of 2 calls" in plan_text(planned)
+    assert (chosen(planned), planned.skipped) == ([], {Skip.INCOMPLETE: ["a", "b"]})
+    assert "a gather or join would not run again" in plan_text(planned)
+
+
+@pytest.mark.parametrize(("other_version", "repeated"), [(1, []), (7, ["a", "b"])])
+def test_a_join_by_a_field_needs_the_replays_of_all_its_values(
+    control: Control, other_version: int, repeated: list[str]
+) -> None:
+    joined_run(control, Join(field="order"), other_version)
+    planned = plan(control)
+    assert chosen(planned) == repeated
+    assert planned.skipped == ({} if repeated else {Skip.INCOMPLETE: ["a"]})
+
+    named = plans.plan(control, Replay(["a"]))
+    assert "waits in a join until the other values are sent again" in named.warning
 
 
 def test_later_steps_of_a_canvas_follow_but_would_not_run(control: Control) -> None:

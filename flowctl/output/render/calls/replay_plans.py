@@ -26,6 +26,8 @@ _REASONS = {
     "`flowctl replay ID` repeats one",
     Skip.JOIN: "a join would pair the result with a value of another run; "
     "give the join `by: run`, or replay the first call of the run",
+    Skip.INCOMPLETE: "a gather or join would not run again with the new result; "
+    "replay the first call of the run, or repeat one call with `flowctl replay ID --alone`",
     Skip.REMOVED: "the task was removed",
     Skip.NO_INPUT: "the input is not recorded; `flowctl replay ID --input`",
 }
@@ -73,7 +75,7 @@ def _repeat_lines(plan: ReplayPlan) -> Iterator[str]:
             f"the other values of the joins at {first_of(sorted(joins))} are sent again, "
             "as recorded"
         )
-    yield from (f"warning: {warning}" for warning in _all_warnings(plan))
+    yield from (f"warning: {warning}" for warning in plan.warnings)
     failures = len(plan.retried)
     ways = (
         (len(plan.calls) - failures, "call", "(each as a new run)"),
@@ -81,15 +83,6 @@ def _repeat_lines(plan: ReplayPlan) -> Iterator[str]:
     )
     parts = ", ".join(f"{plural(count, noun)} {way}" for count, noun, way in ways if count)
     yield f"to repeat: {parts}; what follows from them runs too" if parts else "nothing to repeat"
-
-
-def _all_warnings(plan: ReplayPlan) -> list[str]:
-    return plan.warnings + [
-        f"{socket} combined the results of {plural(calls, 'call')} "
-        "with values that cannot be sent again: "
-        "a join waits for them (flowctl ls joins), and a gather omits the new results"
-        for socket, calls in plan.joins.items()
-    ]
 
 
 def plan_document(plan: ReplayPlan) -> Document:
@@ -102,5 +95,5 @@ def plan_document(plan: ReplayPlan) -> Document:
         "calls": [{name: str(getattr(call, name)) for name in fields} for call in plan.calls],
         "skipped": {str(skip): ids for skip, ids in plan.skipped.items()},
         "joins": dict(plan.joins),
-        "warnings": _all_warnings(plan),
+        "warnings": plan.warnings,
     }
