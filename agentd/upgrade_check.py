@@ -95,11 +95,8 @@ def _check_volumes(assignment: Assignment, sandbox: Sandbox | None) -> None:
     user = sandbox and sandbox.user
     for volume in assignment.processor.spec.container.volumes:
         source, _, *options = volume.split(":")
-        if (
-            user
-            and source.startswith("/")
-            and not user.may_use(Path(source), writes="ro" not in options)
-        ):
+        folder = Path(source)
+        if user and folder.is_absolute() and not user.may_use(folder, writes="ro" not in options):
             raise Refused(
                 f"its user {user.uid} may not use the volume {source}",
                 remedy=f"chown -R {user.uid}:{user.gid} {source}",

@@ -10,6 +10,7 @@ lazy import grp
 lazy import pwd
 
 from agentd.execution.os_user import OsUser
+from flowctl.base.system import procfs
 from flowctl.base.system.files import write_atomically
 from flowctl.base.system.users import own_account, own_id
 
@@ -56,7 +57,7 @@ def first_subordinate() -> int:
 
     owners = (account.name, str(account.uid))
     users, groups = (
-        [(int(first), int(count)) for owner, first, count in _rows(file, ":") if owner in owners]
+        [(int(first), int(count)) for owner, first, count in _rows(file) if owner in owners]
         for file in ("/etc/subuid", "/etc/subgid")
     )
     is_usable = len(users) == 1 and users == groups and users[0][1] >= _SUBORDINATE.stop
@@ -88,17 +89,17 @@ def _is_mapped(numbers: range) -> bool:
     """Return whether the user namespace of this process has these numbers."""
     return all(
         any(
-            int(first) <= numbers.start and numbers.stop <= int(first) + int(count)
-            for first, _, count in _rows(f"/proc/self/{kind}_map", None)
+            mapped.start <= numbers.start and numbers.stop <= mapped.stop
+            for mapped in procfs.own_mapped_ids(kind)
         )
         for kind in ("uid", "gid")
     )
 
 
-def _rows(file: str, separator: str | None) -> Iterator[list[str]]:
+def _rows(file: str) -> Iterator[list[str]]:
     """Yield the lines of a file that have a text and two numbers."""
     with suppress(OSError):
         for line in Path(file).read_text().splitlines():
-            row = line.strip().split(separator)
+            row = line.strip().split(":")
             if len(row) == 3 and row[1].isdecimal() and row[2].isdecimal():
                 yield row

@@ -32,6 +32,7 @@ from tests.support.stores import NOON, apply, finished_commit, outgoing, process
 
 SAVE = "shop.parse.rows-store.save"
 LOG = "shop.parse.tick-log.line"
+LATER_COLUMNS = {"rollout": "leftovers", "call": "sender"}
 SHOP = shop(
     processors=(processor("log", "line", track=Track.NONE), *shop().processors),
     plugs=(*shop().plugs, PlugSpec(source="parse.tick", target="log.line")),
@@ -51,7 +52,8 @@ def unmigrated(state_url: str, tmp_path: Path, request: pytest.FixtureRequest) -
         database.driver.create()
         Schema(database).migrate_to(46)
         # Today's code, which stands in for that of the earlier release, reads these.
-        database.execute("ALTER TABLE rollout ADD COLUMN leftovers TEXT")
+        for table, column in LATER_COLUMNS.items():
+            database.execute(f"ALTER TABLE {table} ADD COLUMN {column} TEXT")
         database.execute("CREATE TABLE parked_message (queue TEXT)")
         apply(opened.store, SHOP)
         yield opened
@@ -59,7 +61,8 @@ def unmigrated(state_url: str, tmp_path: Path, request: pytest.FixtureRequest) -
 
 def migrate(control: Control) -> None:
     database = control.store.scheduling.database
-    database.execute("ALTER TABLE rollout DROP COLUMN leftovers")
+    for table, column in LATER_COLUMNS.items():
+        database.execute(f"ALTER TABLE {table} DROP COLUMN {column}")
     database.execute("DROP TABLE parked_message")
     control.store.migrate()
 

@@ -83,10 +83,10 @@ def take(options: ProcessOptions) -> tuple[ExecutorProcess | None, dict[str, Any
 
     spare = _waiting[0]
     sandbox = options.sandbox if spare.awaits_sandbox else None
-    wanted = options._replace(sandbox=None) if sandbox else options
+    required = options._replace(sandbox=None) if sandbox else options
     if sandbox and options.env.keys() == spare.options.env.keys():  # it names another environment
-        wanted = wanted._replace(env=spare.options.env)
-    suits = spare.options == wanted and spare.awaits_sandbox == bool(sandbox)
+        required = required._replace(env=spare.options.env)
+    suits = spare.options == required and spare.awaits_sandbox == bool(sandbox)
 
     if not (suits and procfs.stat(spare.launched.pid)):
         dismiss(keeps_folders=_is_same_app(spare.options.sandbox, options.sandbox))

@@ -35,7 +35,7 @@ def values_for(items: Sequence[str], app: str) -> tuple[str, ...]:
     ('orders', 'nobody')
     """
     pairs = [item.partition("=") for item in items]
-    return tuple(value for wanted in (app, ALL) for name, _, value in pairs if name == wanted)
+    return tuple(value for known in (app, ALL) for name, _, value in pairs if name == known)
 
 
 def values_in(items: Sequence[str]) -> tuple[str, ...]:

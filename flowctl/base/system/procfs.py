@@ -129,6 +129,12 @@ def own_status(name: str) -> str:
     return next((value.strip() for key, _, value in fields if key == name), "")
 
 
+def own_mapped_ids(kind: str) -> list[range]:
+    """Return the numbers of the kind `uid` or `gid` that the user namespace of this process has."""
+    rows = (map(int, line.split()) for line in _lines(SELF / f"{kind}_map"))
+    return [range(first, first + count) for first, _, count in rows]
+
+
 def user_of(pid: int) -> int:
     """Return the effective user ID of a process; -1 if it is unknown."""
     lines = (line.split() for line in _lines(folder_of(pid) / "status"))

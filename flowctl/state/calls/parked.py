@@ -65,9 +65,9 @@ class ParkedMessages(Repository):
         The others are copies that a crash has left, or their calls were repaired on their way.
         """
         ids = [letter.id for letter in letters]
-        settled = Settlements(self.database).of_calls(ids)
-        ended = {row.call_id for row in settled if row.kind is Repair.GIVEN_UP}
-        ended |= {row.call_id for row in settled if row.kind is Repair.RETRIED and row.has_new_call}
+        repairs = Settlements(self.database).of_calls(ids)
+        ended = {row.call_id for row in repairs if row.kind is Repair.GIVEN_UP}
+        ended |= {row.call_id for row in repairs if row.kind is Repair.RETRIED and row.has_new_call}
 
         started = [id_ for (id_,) in look_up(self.database, _STARTED, _looks(ids))]
         calls = Calls(self.database).find(started) if started else []

@@ -88,9 +88,8 @@ def _of_network(
 
     shares = _shares(database, network, names)
     to_kill, to_replace = _pids_to_end(database, network)
-    secrets = _secrets(
-        database, network, [*known.values(), *(side.processor for side in canaries.values())]
-    )
+    all_sides = [*known.values(), *(side.processor for side in canaries.values())]
+    secrets = _secrets(database, network, all_sides)
     commits = _running_commits(database, network, list(known.values()))
     queues = dict(select(database, [SocketRow.name, SocketRow.queue], in_network))
     tagging = _tagging_queues(database, network)
