@@ -222,7 +222,11 @@ def _unrepeatable(
     replayed = earlier_replays.of_calls(control, list(chain.from_iterable(causes.values())))
     skip(Skip.REPEATED, (call for call in failed if any(c.id in replayed for c in causes[call.id])))
     skip(Skip.JOIN, (call for call in not_failed if call.id in mispaired_ids))
-    skip(Skip.NO_INPUT, _without_input(control, [call for call in calls if call.id not in skips]))
+
+    # The retry of a composition sends its failed steps, so their inputs count.
+    sent = {call.id: causes.get(call.id, [call]) for call in calls if call.id not in skips}
+    lacking = {call.id for call in _without_input(control, [*chain.from_iterable(sent.values())])}
+    skip(Skip.NO_INPUT, (c for c in calls if any(one.id in lacking for one in sent.get(c.id, ()))))
     return skips
 
 

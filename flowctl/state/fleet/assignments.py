@@ -66,18 +66,22 @@ def assignments(
     ]
 
 
+def _connected_plugs(database: Database, network: str, sockets: Sequence[str]) -> list[Plug]:
+    is_connected = PlugRow.source.in_(sockets) | PlugRow.target.in_(sockets)
+    return flow_queries.plugs(database, PlugRow.network == network, is_connected)
+
+
 def _of_network(
     database: Database, network: str, deployments: list[Deployment], left: Sequence[Leftovers]
 ) -> list[Assignment]:
     names = sorted({deployment.processor for deployment in deployments})
     in_network = SocketRow.network == network
-    sockets = flow_queries.sockets(database, in_network, SocketRow.processor.in_(names))
     known, canaries = _sides(database, network, names)
     waiting = [name for one in left for name in _add_withdrawn_sides(one, known, canaries)]
-    sockets = [socket for socket in sockets if socket.name not in waiting]
+    stored = flow_queries.sockets(database, in_network, SocketRow.processor.in_(names))
+    sockets = [socket for socket in stored if socket.name not in waiting]
     served = [socket.name for socket in sockets]
-    is_connected = PlugRow.source.in_(served) | PlugRow.target.in_(served)
-    plugs = flow_queries.plugs(database, PlugRow.network == network, is_connected)
+    plugs = _connected_plugs(database, network, served)
 
     others = network_links.from_network(database, network)
     by_field = {socket.name for socket in sockets if socket.spec.join.field}
@@ -88,8 +92,8 @@ def _of_network(
 
     shares = _shares(database, network, names)
     to_kill, to_replace = _pids_to_end(database, network)
-    all_sides = [*known.values(), *(side.processor for side in canaries.values())]
-    secrets = _secrets(database, network, all_sides)
+    of_canaries = [side.processor for side in canaries.values()]
+    secrets = _secrets(database, network, [*known.values(), *of_canaries])
     commits = _running_commits(database, network, list(known.values()))
     queues = dict(select(database, [SocketRow.name, SocketRow.queue], in_network))
     tagging = _tagging_queues(database, network)
