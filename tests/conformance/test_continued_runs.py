@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from flowctl import App, Handle, LocalFlow
+from flowctl import App, Composition, Handle, LocalFlow
 from flowctl.cli.frame import progress
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_queries import CallFilter
@@ -66,6 +66,12 @@ def price(name: str) -> str:
 @invoices.task
 def total(names: list[str]) -> None:
     DONE.append("".join(names))
+
+
+@invoices.task(tags={"order": "name"})
+def order(name: str, password: str) -> Composition[str]:
+    DONE.append(f"ordered {name}")
+    return price.s(name)
 
 
 invoices.plug(split, price)
@@ -334,6 +340,19 @@ def test_a_replay_leaves_no_gather_waiting(flow: LocalFlow, named: str) -> None:
 
     assert (DONE, errors(flow)) == (["abc"], [])
     assert not flow._control.store.traffic.open_runs.among([handle.id])
+
+
+@on_sqlite
+def test_a_replay_by_tag_retries_the_step_of_a_call_with_a_hidden_argument(flow: LocalFlow) -> None:
+    flow.load(invoices)
+    BROKEN.update("ab")
+    repaired, bystander = (order.send(name, "hush-hush") for name in "ab")
+    BROKEN.clear()
+
+    assert run(flow, "replay", "--tag", "order=a", "-y")[0] == 0
+
+    assert (repaired.result(), bystander.status) == ("a", "failed")
+    assert DONE == ["ordered a", "ordered b"]
 
 
 def test_an_agent_settles_the_failures_of_a_separate_run(
