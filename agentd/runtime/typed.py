@@ -187,7 +187,7 @@ def context_of(call: dict[str, Any]) -> app.Context:
 
 def _run_input(call: dict[str, Any], run_id: str, task: Any) -> Any:
     """Return the first argument of the first call of a run."""
-    socket, is_named, text = call["wire"].request(call["id"], "run_input", run_id)
+    socket, is_named, text, hidden = call["wire"].request(call["id"], "run_input", run_id)
     if socket.partition(".")[2] != task.name:
         raise RuntimeError(f"this run began with {socket}, not with {task.name}()")
 
@@ -197,9 +197,18 @@ def _run_input(call: dict[str, Any], run_id: str, task: Any) -> Any:
     kinds = [
         (parameter["name"], parameter["kind"], parameter["has_default"]) for parameter in parameters
     ]
+    if hidden:  # a stand-in has no content type
+        is_named = split(value)[0].keys() <= {name for name, _, _ in kinds}
     given = value if is_named else arguments_of(value, kinds)
 
     first = signature.parameters[0]
+    lacking = [name for name in hidden if given is not value or name == first.name]
+    if lacking:
+        raise RuntimeError(
+            f"the input of this run has a secret in {', '.join(lacking)}, which is not on record; "
+            "pass on what this task needs as an argument instead"
+        )
+
     if first.name not in given:
         return first.default
     with unknown_fields.ignoring():  # as a webhook does; any other call has checked them

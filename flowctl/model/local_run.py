@@ -8,6 +8,11 @@ from flowctl.model.calls.comparisons import ComparisonRequest
 from flowctl.model.calls.messages import Due, Message, Outgoing, Payload
 from flowctl.model.summaries import CallRecords
 
+type RunInput = tuple[str, bool, str, list[str]]
+"""The socket of a run's first call, whether its input is named, that as JSON, and the members of
+which it has only a stand-in.
+"""
+
 
 class RecordedContext(Struct, frozen=True, kw_only=True):
     """What the function of a recorded call has seen in its `context`."""
@@ -18,8 +23,7 @@ class RecordedContext(Struct, frozen=True, kw_only=True):
     attempt: int
     due: Due
     tags: dict[str, str]
-    run_input: tuple[str, bool, str] | None = None
-    """As `run_inputs.for_executor` returns it."""
+    run_input: RunInput | None = None
     no_run_input: str = ""
     """The reason why `run_input` is None."""
 

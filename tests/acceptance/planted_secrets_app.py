@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 from urllib.parse import quote, quote_plus
 
-from flowctl import App, Composition, Failure
+from flowctl import App, Composition, Context, Failure
 
 FILE = Path("values.json")
 """The values for `env`; the upload omits this file, so that the code contains none."""
@@ -77,6 +77,18 @@ def guarded(user: str, password: str) -> Composition[int]:
     return log_in.s(user, password, needs="/missing").catch(handle)
 
 
+@app.task(context=True)
+def tell(context: Context) -> list[str]:
+    context.emit("data", {"key": os.environ["BANK"]})
+    context.emit("log", f"key {os.environ['BANK']}")
+    return [f"is {os.environ['BANK']}", "open"]
+
+
 @app.task(processor="idle")
 def later(api_token: str) -> None:
+    pass
+
+
+@app.task(processor="idle")
+def remember(note: str) -> None:
     pass

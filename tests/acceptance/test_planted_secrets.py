@@ -119,6 +119,41 @@ def test_a_handler_and_a_retry_get_a_hidden_argument(cluster, project, tmp_path)
     assert cluster.flowctl("result", failed) == f"{len(password)}\n"
 
 
+def test_a_replay_takes_no_stand_in_for_the_secret(cluster, project):
+    sent = send(cluster, "tasks.log_in", user="ann", password=PLANTED["argument"])
+    until(lambda: status_of(cluster, sent) == "finished", "the call has finished")
+    recorded = cluster.json("show", "call", sent)["input"]
+
+    assert "is hidden" in cluster.invoke("replay", sent).stderr
+    assert "only the stand-in" in cluster.invoke("replay", sent, "--input", recorded).stderr
+    cluster.flowctl("replay", sent, "--input", recorded.replace("(hidden)", "other"))
+
+
+def test_people_see_no_secret_in_a_value_that_programs_get_whole(cluster, project):
+    secret = PLANTED["stored"]
+    told = cluster.flowctl("-q", "send", "vault/tasks.tell").strip()
+    assert cluster.flowctl("result", told) == f'["is {secret}","open"]\n'
+    document = cluster.json("show", "call", told)
+    assert (document["result"][0], document["progress"]) == (f"is {secret}", {"key": secret})
+
+    cluster.flowctl("pause", "vault/idle.remember")
+    waiting = cluster.flowctl("-q", "send", "vault/idle.remember", json.dumps(secret)).strip()
+    commands = [
+        ("show", "call", told),
+        ("events", "call", told),
+        ("ls", "calls", "--task", "tell", "--columns", "id,result"),
+        ("show", "call", waiting),
+        ("queue", "peek", "vault.idle.remember"),
+    ]
+    places = {" ".join(words): cluster.flowctl(*words) for words in commands}
+    assert [place for place, text in places.items() if "***" not in text or "u00" in text] == []
+    assert leaks(places) == []
+
+    cluster.flowctl("resume", "vault/idle.remember")
+    cluster.flowctl("result", waiting)
+    cluster.flowctl("delete", "call", told, "-y")  # its JSON has the secret, for programs
+
+
 def test_a_copy_reads_only_its_own_env_file(cluster, project):
     def apply_copy():
         return cluster.invoke("--environment", "pr-1", "apply", "vault:app").stderr

@@ -4,6 +4,7 @@ import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -11,7 +12,10 @@ from pathlib import Path
 import pytest
 
 from flowctl.base.config.settings import Settings, load
+from flowctl.errors import StateUnavailable
 from flowctl.features.monitoring.services import certificates
+from flowctl.state.store import open_store
+from tests.servers.authority import Authority
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 from tests.support.cluster import until
@@ -74,6 +78,35 @@ def test_expiry_of_broker_and_client_certificates_is_reported(broker: str, tmp_p
     assert days_left(unverified) == {"client certificate for the broker": 20}
     named = replace(settings, broker=f"{broker}&server_name_indication=mq.example")
     assert days_left(named)["certificate of the broker"] == 30
+
+
+@pytest.mark.slow
+def test_a_database_on_another_host_needs_a_certificate_that_is_trusted(tmp_path: Path) -> None:
+    authority = Authority(tmp_path / "authority")
+    with closing(PostgresServer()) as server:
+        # This spelling of the loopback address counts as the name of another host.
+        url = server.url.replace("127.0.0.1", "127.1")
+        server.start()
+        with pytest.raises(StateUnavailable, match="SSL was required") as refusal:
+            _connect(url)
+        assert "sslmode=prefer" in refusal.value.remedy
+        _connect(f"{url}?sslmode=prefer")
+
+        server.stop()
+        server.require_tls(authority.certificate, *authority.issue("server"))
+        server.start()
+        with pytest.raises(StateUnavailable, match="certificate"):
+            _connect(url)
+
+        trusting = f"{url}?sslrootcert={authority.certificate}"
+        _connect(trusting)
+        settings = replace(load({"FLOWCTL_HOME": str(tmp_path)}), state=trusting)
+        assert days_left(settings) == {"certificate of the database": 100}
+
+
+def _connect(url: str) -> None:
+    with closing(open_store(url)) as store:
+        store.migrate()
 
 
 def test_expiry_of_the_database_certificate_is_reported(tmp_path: Path) -> None:

@@ -380,7 +380,7 @@ class ActiveCall(Struct):
     def shown_input(self) -> Value:
         """Return its `whole_input` as records and failures contain it."""
         shown = self.stand_in() or (self.whole_input() if self.parts or self.named else self.input)
-        text = self.mask.hide_in_input(shown.body)
+        text = self.mask.known.removed(shown.body)
         return shown if text is None else Value(text, HIDDEN)
 
     def stand_in(self) -> Value | None:

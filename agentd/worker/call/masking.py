@@ -3,17 +3,16 @@
 `flowctl/base/text/secret_forms.py` has the forms in which a value is recognized.
 """
 
-import json
 import re
 from collections.abc import Iterable
 from functools import cached_property
 
 from agentd.runtime.failures import GAP
 from flowctl.base.text.approval_links import hide_links, start_of_cut_link
+from flowctl.base.text.marked_secrets import KnownSecrets
 from flowctl.base.text.secret_forms import MASK as MASK
 from flowctl.base.text.secret_forms import forms_of
 
-_DISTINCTIVE = re.compile(r"(?![a-z_]{,11}$|[A-Z][a-z]{,10}$).{8,}", re.DOTALL)
 _URL_PASSWORD = re.compile(r"""(://[^\s/:@"'<>]*:)(?!\d+[,;?#|)\]])[^\s/"'<>]+@""")
 """A port, with an address of mail later in the same word, is no password."""
 
@@ -31,29 +30,9 @@ class Mask:
         return re.compile("|".join(map(re.escape, self._texts)))
 
     @cached_property
-    def _of_inputs(self) -> tuple[bytes, ...]:
-        values = (value for value in self._values if _DISTINCTIVE.fullmatch(value))
-        texts = {
-            json.dumps(value, ensure_ascii=is_ascii)[1:-1]
-            for value in values
-            for is_ascii in (True, False)
-        }
-        return tuple(sorted((text.encode(errors="replace") for text in texts), key=len)[::-1])
-
-    def hide_in_input(self, body: bytes) -> bytes | None:
-        """Return an input as text without the values; None if it has none.
-
-        Such a call cannot be replayed, so a value that may be an ordinary word does not count.
-
-        >>> mask = Mask(["postgres", "live-4711"])
-        >>> mask.hide_in_input(b'["postgres"]'), mask.hide_in_input(b'["live-4711"]')
-        (None, b'["***"]')
-        """
-        shown = body
-        for secret in self._of_inputs:
-            if secret in shown:
-                shown = shown.replace(secret, MASK.encode())
-        return None if shown is body else shown.decode(errors="replace").encode()
+    def known(self) -> KnownSecrets:
+        """The values, as they are found in inputs, results and emitted values."""
+        return KnownSecrets(self._values)
 
     def with_values(self, values: Iterable[str]) -> Mask:
         """Return a mask that also hides these values."""

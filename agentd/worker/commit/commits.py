@@ -28,7 +28,7 @@ from flowctl.model.calls.dropped_sends import DROPPED_SENDS
 from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure, Outgoing
-from flowctl.model.calls.values import HIDDEN, NULL, Value, check_size
+from flowctl.model.calls.values import HIDDEN, NULL, Value, check_size, with_marked_secrets
 from flowctl.model.cluster.fleet import QueueWait
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import CallStatus
@@ -66,8 +66,7 @@ def commit_of(call: ActiveCall, outcome: CallEnd) -> Commit:
     finished = finish_call(call.route, call.message, outcome, call.received_at, jitter)
     finished.is_reported = call.is_recorded
     finished.input_size = full_size(call.message.body)
-    if finished.result is not None or finished.call.status is not CallStatus.FINISHED:
-        finished.given = keep(given)
+    _note_payloads(call, finished, given)
 
     outcome.emitted = outcome.emitted or call.emitted.give()
     finished.events = (*outcome.emitted, *finished.events)
@@ -95,6 +94,14 @@ def _note_input(call: ActiveCall, outcome: CallEnd) -> Value:
     if given.content_type == HIDDEN and not call.hides_input:
         outcome.hidden_input = call.whole_input()
     return given
+
+
+def _note_payloads(call: ActiveCall, finished: Finished, given: Value) -> None:
+    """Give a commit its input and its result as records contain them."""
+    if finished.result is not None:
+        finished.result = with_marked_secrets(finished.result, call.mask.known)
+    if finished.result is not None or finished.call.status is not CallStatus.FINISHED:
+        finished.given = keep(given)
 
 
 def _is_expired_repeat(call: ActiveCall, failure: Failure) -> bool:

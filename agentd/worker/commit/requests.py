@@ -36,6 +36,7 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import check_size
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId
+from flowctl.model.local_run import RunInput
 from flowctl.portable.formats.references import ids_in
 from flowctl.portable.tasks.entries import Entry
 from flowctl.services.calls import run_inputs, task_records
@@ -142,8 +143,8 @@ def _read(serving: Serving, request: CallRequest) -> Sequence[object]:
     return task_records.read(serving.control, request.call.route.network, ids, is_confined=True)
 
 
-def _run_input(serving: Serving, request: CallRequest) -> tuple[str, bool, str]:
-    """Return the socket of a run's first call, whether its input is named, and that as JSON."""
+def _run_input(serving: Serving, request: CallRequest) -> RunInput:
+    """Return the input of the first call of a run."""
     members = request.call.members or [request.call]
     call = next((member for member in members if member.message.run_id == request.head), None)
     if call is None:

@@ -182,7 +182,10 @@ def _write_log(call: ActiveCall, stream: str, lines: Sequence[str]) -> None:
 def _emission(call: ActiveCall, frame: Frame, clock: Clock) -> Event:
     place = (call.route.network, call.route.socket.name)
     channel = str(frame.head.get("channel"))
-    return emission(call.message, place, channel, frame.body, clock.now())
+    event = emission(call.message, place, channel, frame.body, clock.now())
+    note = event.note.encode()
+    marked = call.mask.known.marked(note)
+    return event if marked is note else msgspec.structs.replace(event, note=marked.decode())
 
 
 def _deciding_exception(call: ActiveCall, head: dict[str, Any]) -> dict[str, Any]:

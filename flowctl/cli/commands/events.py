@@ -8,6 +8,7 @@ from functools import cache, partial
 from typing import Annotated
 
 import typer
+from msgspec import structs
 
 from flowctl.cli.frame.completion import complete_processor
 from flowctl.cli.frame.flags import Flags, OutputFormat
@@ -142,6 +143,7 @@ def _listen(
     session: Session, control: Control, event_filter: EventFilter, since: str, *, limit: int
 ) -> None:
     flags = session.flags
+    event_filter = structs.replace(event_filter, is_masked=_is_for_people(flags))
     for_rows = {"--filter": flags.filter, "--sort": flags.sort, "--columns": flags.columns}
     warn_ignored(flags, for_rows, "on a stream of events")
     for error in stream.unknown_names(control, event_filter):
@@ -174,9 +176,12 @@ def event_lines(control: Control, documents: Iterable[Document]) -> Iterator[str
         yield line(wording.event(document, words))
 
 
+def _is_for_people(flags: Flags) -> bool:
+    return flags.output in (OutputFormat.TABLE, OutputFormat.WIDE) and sys.stdout.isatty()
+
+
 def _print_events(control: Control, flags: Flags, documents: Iterable[Document]) -> None:
-    plain = flags.output in (OutputFormat.TABLE, OutputFormat.WIDE) and sys.stdout.isatty()
-    if plain:
+    if _is_for_people(flags):
         emit("".join(event_lines(control, documents)))
     elif flags.output is OutputFormat.NAME:
         show_names(f"{document['kind']}/{document['name']}" for document in documents)

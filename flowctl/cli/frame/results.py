@@ -17,7 +17,8 @@ lazy from flowctl.services.values.payloads import content, self_contained
 
 def write_result(control: Control, result: Value, flags: Flags) -> None:
     """Write a result: JSON in the output format; text, bytes, files, arrays, tables unmodified."""
-    result = unmarked_value(result)
+    marked = result
+    result = unmarked_value(marked)
 
     if flags.output in (OutputFormat.YAML, OutputFormat.JSON) or flags.jq:
         show_document(exact_body_value(whole_result(control, result)), flags)
@@ -26,9 +27,9 @@ def write_result(control: Control, result: Value, flags: Flags) -> None:
         show_rows(value if isinstance(value, list) else [value], flags)
     elif sys.stdout.isatty():
         note_handled("-o jsonl")
-        shown = with_descriptions(result)
+        shown = with_descriptions(marked)
         emit(harmless(shown.body.decode(errors="replace")).rstrip("\n") + "\n")
-        if shown is not result:
+        if shown.body != result.body:
             print_message(flags, "redirect the output to a file or a pipe to get the whole value")
     elif result.content_type != JSON:
         _write_bytes([result.body])

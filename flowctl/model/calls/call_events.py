@@ -17,6 +17,7 @@ from flowctl.model.addresses import SocketName
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
+lazy from flowctl.base.text.marked_secrets import masked_text
 
 GATHER = "gather"
 """The kind of the events that retries depend on; they are kept as long as a call of their run."""
@@ -55,10 +56,12 @@ MOST_DATA = 64 * 1024
 """Maximum size of a value that user code emits, in bytes of JSON."""
 
 
-def reported_progress(events: Sequence[Event]) -> Any:
+def reported_progress(events: Sequence[Event], *, is_masked: bool = False) -> Any:
     """Return the last value on `DATA` among the events of a call; None if there is none."""
     notes = [event.note for event in events if event.action == DATA]
-    return json.loads(notes[-1]).get("data") if notes else None
+    if not notes:
+        return None
+    return json.loads(masked_text(notes[-1]) if is_masked else notes[-1]).get("data")
 
 
 class Repair(NamedTuple):

@@ -42,7 +42,8 @@ def keep(value: Value) -> StoredInput:
     StoredInput(text='[1]', type='application/json')
     """
     if value.content_type == HIDDEN:
-        return StoredInput(value.body.decode().replace("\x00", "\ufffd"))
+        shown = hide_links_in_body(without_originals(value.body))
+        return StoredInput(shown.decode().replace("\x00", "\ufffd"))
     return StoredInput() if len(value.body) > MAX_RECORDED_INPUT else keep_whole(value)
 
 
@@ -55,6 +56,11 @@ def keep_whole(value: Value) -> StoredInput:
         except UnicodeDecodeError:
             pass
     return StoredInput(base64.b64encode(body).decode(), _BASE64 + value.content_type)
+
+
+def restore_shown(text: str, kept_type: str) -> Value | None:
+    """Return the recorded input, or else its stand-in, or None."""
+    return restore(text, kept_type) or (Value(text.encode(), HIDDEN) if text else None)
 
 
 def restore(text: str, kept_type: str) -> Value | None:

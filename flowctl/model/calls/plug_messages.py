@@ -19,6 +19,7 @@ from flowctl.model.ids import child_call_id
 from flowctl.model.networks.flow import Plug, Track
 from flowctl.model.networks.naming import leaves_network, resolve_target
 from flowctl.model.states import CallStatus
+lazy from flowctl.model.calls.secret_parameters import open_arguments
 
 SKIPPED = Failure(
     type="skipped", message="no value for this position; the gather completes without it"
@@ -142,7 +143,10 @@ def without_large_input(failure: Failure) -> Failure:
 
 
 def _decoded(given: Value) -> object:
-    if given.content_type in ("", ABSENT, HIDDEN):
+    if given.content_type == HIDDEN:
+        others = open_arguments(given)
+        return _decoded(others) if others else None
+    if given.content_type in ("", ABSENT):
         return None
     try:
         return decoding.json_value(as_json(given))

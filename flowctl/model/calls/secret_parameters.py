@@ -7,6 +7,7 @@ from functools import lru_cache
 import msgspec
 
 from flowctl.base import decoding
+from flowctl.base.text.secret_forms import MASK
 from flowctl.model.calls.values import ARGUMENTS, JSON, Value
 from flowctl.portable.celery.messages import CELERY
 
@@ -17,10 +18,11 @@ _SECRET = re.compile(
 )
 _ORDINARY = re.compile(
     r"(?<!api_)(?<!access_)(?<!auth_)tokens$"
-    r"|(?:page|next|continuation|pagination|sync|resume|idempotency|cursor)_?token$",
+    r"|(?:page|next|continuation|pagination|sync|resume|idempotency|cursor)_?token$"
+    r"|(?:^|_)(?:max|min|num|total|start|stop|end|bos|eos|pad|unk|sep|mask)_?token$",
     re.IGNORECASE,
 )
-"""Tokens that are counted, or that mark a position."""
+"""Tokens that are counted, that mark a position, or that belong to a language model."""
 _EMPTY = (b"null", b"true", b"false", b'""')
 _MOST_ARGUMENTS = 256
 """An object with more members is data."""
@@ -71,6 +73,37 @@ def without_secret_arguments(value: Value, parameters: Sequence[str] = ()) -> by
     if secret:
         return msgspec.json.encode(members | dict.fromkeys(secret, _STAND_IN))
     return _WHOLE if headers and _has_secret(bytes(headers), parameters) else None
+
+
+def hidden_names(stand_in: Value) -> list[str] | None:
+    """Return the arguments that a stand-in lacks, wholly or in part; None if it lacks them all.
+
+    >>> hidden_names(Value(b'{"user":"ann","password":"(hidden)","notes":["is ***"]}'))
+    ['password', 'notes']
+    """
+    members = _object_in(Value(stand_in.body))
+    if members is None:
+        return None
+    return [
+        name
+        for name, member in members.items()
+        if member == _STAND_IN or MASK in name or MASK.encode() in bytes(member)
+    ]
+
+
+def open_arguments(stand_in: Value) -> Value | None:
+    """Return the other arguments, for programs: these must never take a stand-in for the value.
+
+    >>> open_arguments(Value(b'{"user":"ann","password":"(hidden)"}')).body
+    b'{"user":"ann"}'
+    """
+    hidden = hidden_names(stand_in)
+    members = _object_in(Value(stand_in.body))
+    if not (hidden and members):
+        return None
+    return Value(
+        msgspec.json.encode({name: members[name] for name in members if name not in hidden})
+    )
 
 
 def _has_secret(headers: bytes, parameters: Sequence[str]) -> bool:

@@ -1,9 +1,12 @@
 """The values that calls receive and return, and the limits of their sizes in bytes."""
 
+from collections.abc import Callable
+
 from msgspec import Struct
 
 from flowctl.errors import TooLarge
 from flowctl.portable.formats.unset_marks import without_marks
+lazy from flowctl.base.text import marked_secrets
 
 JSON = "application/json"
 ARGUMENTS = "application/x-flowctl-arguments"
@@ -27,6 +30,7 @@ MAX_RESULT = 64 << 20
 """A value that a function returns or yields."""
 MAX_YIELDED = 512 << 20
 """All outputs of one call: the worker holds them until the call ends."""
+_ESCAPE = b"\\u00"
 
 
 class Value(Struct, frozen=True, gc=False):
@@ -59,5 +63,24 @@ def check_size(value: Value) -> None:
 
 def unmarked_value(value: Value) -> Value:
     """Return a value for readers without its models: JSON loses its marks."""
-    body = without_marks(value.body) if value.content_type in (JSON, ARGUMENTS) else value.body
+    return _with_json(plain_value(value), without_marks)
+
+
+def with_marked_secrets(value: Value, secrets: marked_secrets.KnownSecrets) -> Value:
+    """Return a value that is the same for programs, and in which screens find the secrets."""
+    return _with_json(value, secrets.marked)
+
+
+def masked_value(value: Value) -> Value:
+    """Return a value for people: with stars for its marked secrets."""
+    return _with_json(value, marked_secrets.masked) if _ESCAPE in value.body else value
+
+
+def plain_value(value: Value) -> Value:
+    """Return a value with its marked secrets in their usual spelling."""
+    return _with_json(value, marked_secrets.unmarked) if _ESCAPE in value.body else value
+
+
+def _with_json(value: Value, change: Callable[[bytes], bytes]) -> Value:
+    body = change(value.body) if value.content_type in (JSON, ARGUMENTS) else value.body
     return value if body is value.body else Value(body, value.content_type)

@@ -3,24 +3,33 @@
 from flowctl.errors import Refused
 from flowctl.model.addresses import queue_prefix
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
-from flowctl.model.calls.values import Value
+from flowctl.model.calls.secret_parameters import hidden_names
+from flowctl.model.calls.values import HIDDEN, Value
+from flowctl.model.local_run import RunInput
 from flowctl.portable.formats.references import ids_in
 from flowctl.services.control import Control
 
 
-def for_executor(socket: str, given: Value) -> tuple[str, bool, str]:
-    """Return the socket of a run's first call, whether its input is named, and that as JSON.
+def for_executor(socket: str, given: Value) -> RunInput:
+    """Return the input of a run's first call, or what its stand-in has of it.
 
     Raises:
-        Refused: the input has a large value.
+        Refused: the input has a large value, or is hidden as a whole.
     """
+    hidden: list[str] = []
+    if given.content_type == HIDDEN:
+        hidden = hidden_names(given) or []
+        if not hidden:
+            raise Refused("the input of this run is hidden; pass it on as an argument instead")
+        given = Value(given.body)
+
     if ids_in(body := as_json(given)):
         raise Refused("the input of this run has a large value; pass it on as an argument instead")
-    return socket, given.content_type == ARGUMENTS, body.decode()
+    return socket, given.content_type == ARGUMENTS, body.decode(), hidden
 
 
 def recorded(control: Control, network: str, run_id: str) -> tuple[str, Value]:
-    """Return the socket and the input of a run's first call.
+    """Return the socket of a run's first call, and its input or the stand-in for that.
 
     Raises:
         Refused: the input is not on record, or the run began in another network.
@@ -30,9 +39,7 @@ def recorded(control: Control, network: str, run_id: str) -> tuple[str, Value]:
     # A retry may be a new call in the same run, with an edited input.
     while retries := [call for call in calls.replays([call_id]) if call.run_id == run_id]:
         call_id = retries[-1].id
-    if (given := calls.input(call_id)) is None:
-        if calls.stand_in(call_id):
-            raise Refused("the input of this run is hidden; pass it on as an argument instead")
+    if (given := calls.input(call_id) or calls.stand_in(call_id)) is None:
         raise Refused("the first call of this run is not on record; its task needs `track: all`")
     first = calls.get(call_id)
     if control.store.renaming.history().present(

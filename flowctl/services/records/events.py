@@ -56,9 +56,9 @@ def of_call(control: Control, call_id: str, limit: int) -> Bounded[Event]:
     return Bounded(in_order, cuts).referring_to(f"flowctl events call {call_id}")
 
 
-def latest_data(control: Control, call_id: str) -> Any:
+def latest_data(control: Control, call_id: str, *, is_masked: bool = False) -> Any:
     """Return the last value that a call emitted on the channel `data`; None if there is none."""
-    return reported_progress(_last_report(control, call_id))
+    return reported_progress(_last_report(control, call_id), is_masked=is_masked)
 
 
 def _last_report(control: Control, call_id: str) -> list[Event]:

@@ -8,11 +8,13 @@ event.
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl.base.system.polling import poll
+from flowctl.base.text.marked_secrets import masked_text
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_events import Mark
+from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.event_documents import CHANNELS, EventDocument, documents, is_on
 from flowctl.model.cuts import Bounded, Cut, at_limit
 from flowctl.model.networks.naming import nearest
@@ -36,6 +38,12 @@ class EventFilter(Struct, frozen=True, kw_only=True):
     run: str = ""
     kind: str = ""
     name: str = ""
+    is_masked: bool = False
+    """Whether the documents are for people, who see no secret in an emitted value."""
+
+    def shown(self, event: Event) -> Event:
+        """Return an event as the reader gets it."""
+        return structs.replace(event, note=masked_text(event.note)) if self.is_masked else event
 
     def takes(self, document: EventDocument) -> bool:
         """Return whether a document matches."""
@@ -100,7 +108,7 @@ def read(
     selected = [
         (document_mark, document)
         for mark, event in events
-        for document_mark, document in documents(mark, event)
+        for document_mark, document in documents(mark, event_filter.shown(event))
         if document_mark > after and event_filter.takes(document)
     ]
     last = events[-1][0] if events else after
@@ -119,7 +127,7 @@ def newest(
     selected = [
         (document_mark, document)
         for mark, event in events
-        for document_mark, document in documents(mark, event)
+        for document_mark, document in documents(mark, event_filter.shown(event))
         if event_filter.takes(document)
     ]
 

@@ -5,10 +5,12 @@ from collections.abc import Sequence
 
 from msgspec import structs
 
+from flowctl.errors import InvalidInput
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload
-from flowctl.model.calls.values import JSON
+from flowctl.model.calls.secret_parameters import hidden_names
+from flowctl.model.calls.values import JSON, Value
 from flowctl.model.networks.flow import Socket, Task
 from flowctl.portable.formats.unset_marks import UNSET_MARK, without_marks
 from flowctl.services.calls.calls import sendable
@@ -25,8 +27,11 @@ def prepare(control: Control, calls: Sequence[Call], edited: Payload) -> Payload
 
     Raises:
         InvalidArguments: the annotations of a task refuse it.
+        InvalidInput: it has the stand-in of a secret.
     """
     first = calls[0]
+    if stand_in := control.store.traffic.calls.stand_in(first.id):
+        _refuse_stand_ins(stand_in, edited)
     if UNSET_MARK in edited.body and (before := control.store.traffic.calls.input(first.id)):
         edited = structs.replace(edited, body=with_marks(before.body, edited.body))
     network, _ = renamed_queues.present_sockets(control, [first])[first.id]
@@ -36,6 +41,16 @@ def prepare(control: Control, calls: Sequence[Call], edited: Payload) -> Payload
     return edited
 
 
+def _refuse_stand_ins(stand_in: Value, edited: Payload) -> None:
+    """Refuse a copy of the record, which would give the task `(hidden)` or `***` as its secret."""
+    given = hidden_names(Value(edited.body)) or ()
+    if copied := [name for name in hidden_names(stand_in) or () if name in given]:
+        raise InvalidInput(
+            f"the new input has only the stand-in of the record in {', '.join(copied)}",
+            remedy="write the secret in its place",
+        )
+
+
 def content_type(control: Control, call: Call, edited: Payload) -> str:
     """Return the content type of an edited input.
 
@@ -43,6 +58,13 @@ def content_type(control: Control, call: Call, edited: Payload) -> str:
     from `send`.
     """
     before = control.store.traffic.calls.input(call.id)
+    if before is None and control.store.traffic.calls.stand_in(call.id):
+        # A stand-in has no type, and an optional secret must not end up in the first argument.
+        task = _socket_of(control, call).task
+        is_named = (
+            task and task.result and len(task.arguments) > 1 and _names_arguments(task, edited)
+        )
+        return ARGUMENTS if is_named else edited.content_type
     if before is None or before.content_type != ARGUMENTS:
         return edited.content_type
     task = _socket_of(control, call).task

@@ -383,7 +383,9 @@ def _with_details(control: Control, runs: Sequence[ListedRun]) -> list[ListedRun
         calls = control.store.traffic.calls.find(failed)
         failures = {call.run_id: call for call in failed_calls.not_retried(control, calls)}
         running = (run for run in runs if run.only_running)
-        reported = {run.id: events.latest_data(control, run.only_running) for run in running}
+        reported = {
+            run.id: events.latest_data(control, run.only_running, is_masked=True) for run in running
+        }
 
     return [
         structs.replace(

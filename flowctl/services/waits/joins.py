@@ -30,6 +30,7 @@ from flowctl.model.cuts import ALL, Bounded, at_limit, bounded
 from flowctl.model.networks.flow import Socket, join_text
 from flowctl.model.networks.naming import nearest
 from flowctl.model.summaries import JoinRow
+from flowctl.services.access import known_secrets
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 lazy from flowctl.services.networks import sockets
@@ -136,10 +137,9 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
 
 def _shown_values(control: Control, socket: Socket, key: str) -> list[Slot]:
     slots = control.store.traffic.joins.waiting_values(_queue_of_socket(socket), key, MOST_VALUES)
-    hide_input = socket.spec.hide_input
-    return [
-        replace(slot, message=shown_message(slot.message, hide_input=hide_input)) for slot in slots
-    ]
+    visible = [shown_message(slot.message, hide_input=socket.spec.hide_input) for slot in slots]
+    marked = known_secrets.marked_in(control, socket.network, visible)
+    return [replace(slot, message=message) for slot, message in zip(slots, marked, strict=True)]
 
 
 def _queue_of_socket(socket: Socket) -> QueueName:

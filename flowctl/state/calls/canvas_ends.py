@@ -18,7 +18,7 @@ from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.canvas import Canvas, answer_of, complaint_of, nodes
 from flowctl.model.calls.failed_tickets import Aftermath
-from flowctl.model.calls.inputs import restore
+from flowctl.model.calls.inputs import restore_shown
 from flowctl.model.calls.messages import REJECTED, Failure
 from flowctl.model.calls.plug_messages import delayed_targets, with_task_input, without_large_input
 from flowctl.model.calls.pointers import Pointer, read_pointer
@@ -193,7 +193,7 @@ class CanvasEnds:
     def _input(self, canvas: Canvas) -> Value | None:
         fields = [CallRow.input, CallRow.input_type]
         rows = select(self._database, fields, CallRow.id == canvas.id)
-        return restore(*rows[0]) if rows else None
+        return restore_shown(*rows[0]) if rows else None
 
     def _failure_event(self, canvas: Canvas, error: str) -> Event:
         return Event(

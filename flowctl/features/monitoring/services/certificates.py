@@ -18,6 +18,7 @@ lazy from cryptography.x509 import load_der_x509_certificate, load_pem_x509_cert
 
 from flowctl.base.config.addresses import nodes_of
 from flowctl.base.config.settings import Settings
+from flowctl.base.config.tls import database_options
 lazy from flowctl.broker.rabbit.address import parameters_of, tls_files
 
 CONNECT_TIMEOUT = 5.0
@@ -80,7 +81,7 @@ def _of_database(url: str) -> Iterator[Certificate | _Unreachable]:
         yield from _of_file("database", client_certificate)
 
     host = options.get("host", unquote(parts.hostname or ""))
-    mode = options.get("sslmode", "")
+    mode = (options | database_options(options | {"host": host})).get("sslmode", "")
     is_verified = mode in _VERIFIED or (mode == "require" and "sslrootcert" in options)
     is_one = "," not in host + options.get("port", "")  # the options may list several servers
     if is_verified and is_one and host and not host.startswith("/"):

@@ -5,7 +5,7 @@ import json
 import msgspec
 
 from flowctl.base.text.formatting import printable, size
-from flowctl.model.calls.values import TEXT, Value, unmarked_value
+from flowctl.model.calls.values import TEXT, Value, masked_value, unmarked_value
 from flowctl.portable.formats.references import (
     Reference,
     references_in,
@@ -59,8 +59,8 @@ def describe(reference: Reference) -> str:
 
 
 def with_descriptions(value: Value) -> Value:
-    """Return a value to show: a reference is replaced by its description."""
-    value = unmarked_value(value)
+    """Return a value to show: with descriptions for references, and stars for marked secrets."""
+    value = unmarked_value(masked_value(value))
     if not references_in(value.body):
         return value
     if whole := whole_reference(value.body):

@@ -22,6 +22,7 @@ from flowctl.base.text.formatting import (
     printable,
     size,
 )
+from flowctl.base.text.marked_secrets import masked_text
 from flowctl.base.text.terminal_text import final_text
 from flowctl.model.calls.call_events import reported_progress
 from flowctl.model.calls.calls import Call, Result, count_caught, own_failures
@@ -29,7 +30,7 @@ from flowctl.model.calls.canvas import BOUND, FAILURE
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import RESULT_PLUG, Message
 from flowctl.model.calls.tags import Tag, cuts_of_tags, run_tags_text
-from flowctl.model.calls.values import HIDDEN, JSON, Value
+from flowctl.model.calls.values import HIDDEN, JSON, Value, masked_value, plain_value
 from flowctl.model.states import ACTIVE
 from flowctl.model.summaries import CallRecords, RunRow
 from flowctl.output.render.basics.message_bodies import with_descriptions
@@ -56,7 +57,7 @@ def _size_text(value: Any, _now: datetime) -> str:
 
 def _size_of_body(message: Message) -> int:
     """Return the bytes of a body; 0 for a hidden one, of which only a substitute is read."""
-    return 0 if message.content_type == HIDDEN else full_size(message.body)
+    return 0 if message.content_type == HIDDEN else full_size(plain_value(message).body)
 
 
 def _short_id(value: Any, _now: datetime) -> str:
@@ -64,7 +65,7 @@ def _short_id(value: Any, _now: datetime) -> str:
 
 
 def _short_text(value: Any, _now: datetime) -> str:
-    return printable(one_line(str(value or ""), 60)) or NOTHING
+    return printable(one_line(masked_text(str(value or "")), 60)) or NOTHING
 
 
 def _time_text(value: Any, _now: datetime) -> str:
@@ -130,11 +131,12 @@ def _result_field(results: Mapping[str, Result]) -> Field:
         result = results.get(call.id)
         return None if result is None else body_value(result)
 
-    return Field("result", value, _value_text)
+    def text(call: Call) -> str:
+        result = results.get(call.id)
+        shown = None if result is None else body_value(masked_value(result))
+        return one_line(plain(shown), _PREVIEW_CHARACTERS)
 
-
-def _value_text(value: Any, _now: datetime) -> str:
-    return one_line(plain(value), _PREVIEW_CHARACTERS)
+    return Field("result", value, text=text)
 
 
 EVENTS = (
@@ -399,7 +401,7 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
     document["tags"] = builtin(records.tags)
     document["replayed_as"] = [call.id for call in records.again]
     document["progress"] = reported_progress(records.events)
-    progress = progress_text(document["progress"])
+    progress = progress_text(reported_progress(records.events, is_masked=True))
 
     return Sheet(
         kind="call",

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
 from flowctl.base.text.formatting import clock_time, duration, printable
+from flowctl.base.text.marked_secrets import masked_text
 from flowctl.base.text.terminal_text import final_text
 from flowctl.model.addresses import has_socket
 from flowctl.model.calls.call_events import reported_progress
@@ -39,7 +40,7 @@ def call_lines(page: CallRecords, words: Words = OF_RECIPES) -> list[Line]:
 def _page_lines(page: CallRecords, words: Words) -> Iterator[Line]:
     call = page.call
     yield _title_line(call, call.socket)
-    if progress := progress_text(reported_progress(page.events)):
+    if progress := progress_text(reported_progress(page.events, is_masked=True)):
         yield line(("progress  ", Tone.DIM), progress)
 
     if call.failure:
@@ -69,7 +70,10 @@ def _page_lines(page: CallRecords, words: Words) -> Iterator[Line]:
         yield from section(titled("Events", page.event_cuts))
         yield from (
             line(
-                "  ", (clock_time(event.at), Tone.DIM), f"  {event.action}  ", printable(event.note)
+                "  ",
+                (clock_time(event.at), Tone.DIM),
+                f"  {event.action}  ",
+                printable(masked_text(event.note)),
             )
             for event in page.events
         )

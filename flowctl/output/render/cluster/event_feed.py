@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any
 
 from flowctl.base.text.formatting import NOTHING, clock_time, one_line, time_of_day
+from flowctl.base.text.marked_secrets import masked_text
 from flowctl.output.render.basics.table import Field, attributes, build
 
 _ID = re.compile(r"[0-9a-f]{32}")
@@ -25,7 +26,7 @@ FEED = (
     Field("at", show=time_of_day, title="TIME"),
     Field("kind"),
     Field("object", show=_object),
-    Field("what", lambda event: f"{event.action} {event.note}", _format_value),
+    Field("what", lambda event: f"{event.action} {masked_text(event.note)}", _format_value),
     *attributes("action network", wide=True),
     Field("run_id", wide=True, title="RUN"),
     Field("moment", lambda event: event.at, lambda value, _: clock_time(value), wide=True),
