@@ -46,7 +46,7 @@ from flowctl.errors import FlowError, InvalidInput, Misconfigured
 from flowctl.model.cluster.labels import check_labels
 from flowctl.model.cluster.reports import AgentBeat
 from flowctl.model.synonyms import option
-from flowctl.services.access import secret_keys
+from flowctl.services import secret_keys
 from flowctl.services.control import open_control
 from flowctl.services.daemons.host_limits import usable_cores
 lazy from agentd.health import serve

@@ -15,7 +15,7 @@ from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.file_variables import ALL, variables_of
 from flowctl.model.networks.hidden_variables import plain_secrets
 from flowctl.model.networks.secret import SecretReference
-from flowctl.services.access.secret_keys import PrivateKeys
+from flowctl.services.secret_keys import PrivateKeys
 
 _keys_in = cache(PrivateKeys)
 

@@ -22,9 +22,9 @@ from flowctl.client.session import ClientSession
 from flowctl.errors import FlowError, KeyConflict, Misconfigured, NotFound, PublishFailed
 from flowctl.model.calls.webhook_signatures import InvalidSignature
 from flowctl.model.networks.flow import Socket
-from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.outages import sending
+from flowctl.services.secret_keys import PrivateKeys
 lazy from flowctl.services.calls import calls, http_bodies, webhooks
 lazy from flowctl.services.records import keys, send_warnings
 

@@ -9,8 +9,8 @@ from flowctl.base.config.settings import load
 from flowctl.errors import Refused
 from flowctl.model.cluster.journal import Author
 from flowctl.services.access import secret_values
-from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import open_control
+from flowctl.services.secret_keys import PrivateKeys
 from tests.support.command import Command
 
 RECIPE = """

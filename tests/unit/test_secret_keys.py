@@ -15,7 +15,7 @@ from flowctl.errors import Misconfigured
 from flowctl.features.hosts.rules import host_install
 from flowctl.features.hosts.services import host_daemons, systemd_units
 from flowctl.model.networks.secret import Secret
-from flowctl.services.access import secret_keys
+from flowctl.services import secret_keys
 
 
 def test_the_keys_are_beside_the_database_by_default(tmp_path: Path) -> None:

@@ -109,5 +109,5 @@ def _plain(text: str) -> bytes:
 
 
 def _escaped(text: str) -> bytes:
-    units = text.encode("utf-16-be", errors="surrogatepass").hex(" ", 2).split()
-    return "".join(f"\\u{unit}" for unit in units).encode()
+    units = text.encode("utf-16-be", errors="surrogatepass").hex(" ", 2)
+    return f" {units}".replace(" ", "\\u").encode()

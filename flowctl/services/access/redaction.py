@@ -14,7 +14,8 @@ from flowctl.base.config.settings import Settings
 from flowctl.base.text.secret_forms import forms_of
 from flowctl.errors import FlowError
 from flowctl.services.control import Control
-lazy from flowctl.services.access import contexts, secret_keys
+lazy from flowctl.services import secret_keys
+lazy from flowctl.services.access import contexts
 
 STARS = "***"
 _SHORTEST_VARIABLE = 6

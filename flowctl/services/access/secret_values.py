@@ -29,8 +29,7 @@ from flowctl.model.networks.secret import (
 from flowctl.recipe.syntax.scalars import NAME
 from flowctl.services.control import Control, current_user
 from flowctl.services.object_names import scope, split, the_network
-lazy from flowctl.services import change_log
-lazy from flowctl.services.access import secret_keys
+lazy from flowctl.services import change_log, secret_keys
 
 NEW_KEY = "flowctl secret new-key"
 REENCRYPT = "flowctl secret reencrypt"

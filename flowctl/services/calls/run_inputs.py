@@ -3,11 +3,11 @@
 from flowctl.errors import Refused
 from flowctl.model.addresses import queue_prefix
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
-from flowctl.model.calls.secret_parameters import hidden_names
 from flowctl.model.calls.values import HIDDEN, Value
 from flowctl.model.local_run import RunInput
 from flowctl.portable.formats.references import ids_in
 from flowctl.services.control import Control
+lazy from flowctl.model.calls.secret_parameters import hidden_names
 
 
 def for_executor(socket: str, given: Value) -> RunInput:

@@ -21,8 +21,8 @@ from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.secret import Secret
 from flowctl.model.networks.webhooks import REFUSED, Scheme, Webhook
 from flowctl.portable.formats.references import ids_in, references_in
-from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import Control
+from flowctl.services.secret_keys import PrivateKeys
 lazy from flowctl.model.calls import field_paths, webhook_signatures
 lazy from flowctl.recipe.load import event_checks
 lazy from flowctl.services.calls import argument_checks, calls, json_text

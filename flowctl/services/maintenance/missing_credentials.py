@@ -7,7 +7,7 @@ from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Denied, Misconfigured
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.services.control import Control
-lazy from flowctl.services.access import secret_keys
+lazy from flowctl.services import secret_keys
 
 
 def warnings(control: Control) -> list[str]:

@@ -23,7 +23,6 @@ from flowctl.services.control import Control
 lazy from flowctl.base.config import encryption
 lazy from flowctl.services import change_log
 lazy from flowctl.services.access import accounts, former_rights
-lazy from flowctl.services.access.secret_keys import PrivateKeys
 lazy from flowctl.services.cluster import processors
 lazy from flowctl.services.networks import (
     environment_plans,
@@ -33,6 +32,7 @@ lazy from flowctl.services.networks import (
     renamed_uses,
     reused_names,
 )
+lazy from flowctl.services.secret_keys import PrivateKeys
 
 KIND = "name"
 """The kind of the difference that the change log stores for a new name."""

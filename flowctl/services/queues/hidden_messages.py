@@ -6,8 +6,7 @@ from flowctl.model.addresses import QueueName, network_of, trashed_queue, unrout
 from flowctl.model.calls.hidden_inputs import shown_message
 from flowctl.model.calls.messages import Message
 from flowctl.services.control import Control
-lazy from flowctl.services.access import known_secrets
-lazy from flowctl.services.queues import unrun_calls
+lazy from flowctl.services.queues import known_secrets, unrun_calls
 
 
 def shown(control: Control, queue: QueueName, messages: Sequence[Message]) -> list[Message]:

@@ -11,7 +11,6 @@ from datetime import datetime
 from msgspec import Struct, structs
 
 from flowctl.base.system.polling import poll
-from flowctl.base.text.marked_secrets import masked_text
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.calls.calls import Event
@@ -20,6 +19,7 @@ from flowctl.model.cuts import Bounded, Cut, at_limit
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, unknown_network_error
+lazy from flowctl.base.text.marked_secrets import masked_text
 
 _PAUSE = 0.25
 _PAGE = 500

@@ -9,13 +9,13 @@ from flowctl.errors import InvalidInput
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload
-from flowctl.model.calls.secret_parameters import hidden_names
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.networks.flow import Socket, Task
 from flowctl.portable.formats.unset_marks import UNSET_MARK, without_marks
 from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.values.edited_inputs import with_marks
+lazy from flowctl.model.calls.secret_parameters import hidden_names
 lazy from flowctl.services.calls.argument_checks import check as check_arguments
 lazy from flowctl.services.networks import renamed_queues
 

@@ -19,8 +19,8 @@ lazy from botocore.exceptions import BotoCoreError, ClientError
 from flowctl.errors import InvalidInput, Misconfigured, Refused
 from flowctl.model.cluster.stored_values import CHUNK, StoredValue
 from flowctl.portable.formats.references import new_value_id
-from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import Control
+from flowctl.services.secret_keys import PrivateKeys
 lazy from flowctl.services.values import bucket_clients
 
 _OPTIONS = ("endpoint", "region")

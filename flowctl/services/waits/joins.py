@@ -30,10 +30,10 @@ from flowctl.model.cuts import ALL, Bounded, at_limit, bounded
 from flowctl.model.networks.flow import Socket, join_text
 from flowctl.model.networks.naming import nearest
 from flowctl.model.summaries import JoinRow
-from flowctl.services.access import known_secrets
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 lazy from flowctl.services.networks import sockets
+lazy from flowctl.services.queues import known_secrets
 
 MOST_PILES = 1000
 """Arguments with waiting values, of all joins in a listing."""

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from flowctl.base.config.settings import load
-from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import open_control
+from flowctl.services.secret_keys import PrivateKeys
 from tests.support.command import Command
 
 RECIPE = """

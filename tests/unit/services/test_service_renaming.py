@@ -6,10 +6,10 @@ from flowctl.errors import Conflict, InvalidInput, Refused
 from flowctl.model.networks.secret import SecretReference
 from flowctl.services import change_log
 from flowctl.services.access import secret_values
-from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming, undo, versions
+from flowctl.services.secret_keys import PrivateKeys
 from tests.support.stores import apply, processor, shop
 
 

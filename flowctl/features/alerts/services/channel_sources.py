@@ -12,7 +12,7 @@ from flowctl.errors import FlowError, Misconfigured, Refused
 from flowctl.model.cluster.alerts import StoredChannel, is_watchdog
 from flowctl.services.control import Control
 lazy from flowctl.features.alerts.services.alert_channels import open_channel
-lazy from flowctl.services.access import secret_keys
+lazy from flowctl.services import secret_keys
 lazy from flowctl.services.access.redaction import Redactor
 
 if TYPE_CHECKING:

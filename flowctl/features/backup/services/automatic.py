@@ -16,7 +16,7 @@ from flowctl.features.backup.services.logins import Login
 from flowctl.services.control import Control
 lazy from flowctl.features.backup.rules import file_names
 lazy from flowctl.features.backup.services import backups, credentials, logins, task_files
-lazy from flowctl.services.access import secret_keys
+lazy from flowctl.services import secret_keys
 
 _RESERVE = 2**30
 """Bytes that a backup leaves free: on a full disk, tasks fail and servers stop."""

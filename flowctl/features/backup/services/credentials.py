@@ -14,7 +14,7 @@ from flowctl.base.config import encryption
 from flowctl.base.config.settings import Settings
 from flowctl.errors import Refused
 from flowctl.features.backup.services.logins import Login
-lazy from flowctl.services.access import secret_keys
+lazy from flowctl.services import secret_keys
 
 _PLACE = "backup"
 """Distinguishes these values from secrets, whose places have a slash."""

@@ -22,7 +22,6 @@ from flowctl.base.text.formatting import (
     printable,
     size,
 )
-from flowctl.base.text.marked_secrets import masked_text
 from flowctl.base.text.terminal_text import final_text
 from flowctl.model.calls.call_events import reported_progress
 from flowctl.model.calls.calls import Call, Result, count_caught, own_failures
@@ -41,6 +40,7 @@ from flowctl.portable.formats.json_values import refuse_half_characters
 from flowctl.portable.formats.references import full_size
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.formats.written_numbers import is_rounded
+lazy from flowctl.base.text.marked_secrets import masked_text
 
 _PREVIEW_CHARACTERS = 48
 _JSON_TYPES = frozenset({JSON, ARGUMENTS, BOUND, FAILURE})

@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
 from flowctl.base.text.formatting import clock_time, duration, printable
-from flowctl.base.text.marked_secrets import masked_text
 from flowctl.base.text.terminal_text import final_text
 from flowctl.model.addresses import has_socket
 from flowctl.model.calls.call_events import reported_progress
@@ -24,6 +23,7 @@ from flowctl.output.render.basics.tones import Tone, tone_of
 from flowctl.output.render.calls.call_tables import failure_text, seconds_between
 from flowctl.output.render.calls.failures import traceback_lines
 from flowctl.output.render.calls.reported_progress import progress_text
+lazy from flowctl.base.text.marked_secrets import masked_text
 
 _ONE_LINE = 140
 """The maximum number of bytes of JSON that is not indented."""

@@ -6,8 +6,8 @@ from functools import partial
 from typing import Any
 
 from flowctl.base.text.formatting import NOTHING, clock_time, one_line, time_of_day
-from flowctl.base.text.marked_secrets import masked_text
 from flowctl.output.render.basics.table import Field, attributes, build
+lazy from flowctl.base.text.marked_secrets import masked_text
 
 _ID = re.compile(r"[0-9a-f]{32}")
 

@@ -11,7 +11,7 @@ from flowctl.base.config import encryption
 from flowctl.errors import Misconfigured, Refused
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.secret import Secret, SecretReference
-from flowctl.services.access import secret_keys
+from flowctl.services import secret_keys
 from tests.support.agent_transcript import make_assignment
 
 PRIVATE = encryption.new_private_key()

@@ -45,8 +45,7 @@ lazy from flowctl.features.hosts.rules import former_urls, later_work, recovery
 lazy from flowctl.features.hosts.services import dead_hosts, host_accounts
 lazy from flowctl.features.hosts.services.backups import surviving_logs
 lazy from flowctl.features.hosts.services.servers import server_context, setup
-lazy from flowctl.services import change_log
-lazy from flowctl.services.access import secret_keys
+lazy from flowctl.services import change_log, secret_keys
 lazy from flowctl.services.maintenance import missing_credentials
 
 _BACKUP = "backup"

@@ -12,8 +12,8 @@ from flowctl.base.text.secret_variables import secret_parts
 from flowctl.errors import FlowError
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import with_marked_secrets
-from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import Control
+from flowctl.services.secret_keys import PrivateKeys
 
 
 def marked_in(control: Control, network: str, messages: Sequence[Message]) -> list[Message]:
