@@ -6,6 +6,7 @@ makes one run with the tags of all these orders.
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
+from functools import lru_cache
 
 from flowctl.base.text.formatting import plural
 from flowctl.model.calls.calls import Call
@@ -17,6 +18,7 @@ from flowctl.model.states import TERMINAL
 from flowctl.portable.tasks.derived_ids import is_keyed_id
 
 
+@lru_cache(maxsize=256)  # the runs of one request share most of their tags
 def matches(tag: Tag, term: str) -> bool:
     """Return whether a part of a selector means a tag.
 

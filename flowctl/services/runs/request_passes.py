@@ -26,6 +26,8 @@ log = logging.getLogger(__name__)
 
 _SHORTEST_PAUSE = 1.0
 _LONGEST_PAUSE = 600.0
+_SECONDS_PER_RUN = 0.003
+"""The time that a busy program needs for each run in its own pass."""
 _LONGEST_LIFE = timedelta(days=90)
 """After this time, the rule of a cancellation may be deleted, too."""
 
@@ -106,6 +108,8 @@ class RequestPasses:
         # Workers do not know keys, and only a program has searched the queues for them already.
         in_queues = request.action is TagAction.CANCEL and not request.passes
         matches = tags.matches(control, request.selector, tags.ALL, in_queues=in_queues)
+        if self._is_left_to_program(request, len(matches)):
+            return
 
         for index, portion in enumerate(tags.portions(matches)):
             if index:
@@ -130,6 +134,11 @@ class RequestPasses:
             self._timers_read_at.pop(request.id, None)
         else:
             requests.count_pass(request)
+
+    def _is_left_to_program(self, request: TagRequest, runs: int) -> bool:
+        """Return whether the pass of a program may last so long; both would do all the work."""
+        waited = max(CONFIRM_TIMEOUT, self._age(request).total_seconds())
+        return request.passes == 1 and runs * _SECONDS_PER_RUN > waited
 
     def _record_last_tags(self, control: Control, request: TagRequest) -> bool:
         """Record the tags of waiting calls; return whether no earlier call can get any later."""

@@ -337,7 +337,9 @@ def _without_ended(control: Control, run_ids: Sequence[RunId]) -> dict[RunId, li
     """Return the calls of the runs that are open or continue in another, in a few queries."""
     traffic = control.store.traffic
     states = traffic.runs.states(run_ids)
-    open_ids = traffic.open_runs.among(run_ids, states)
+    # Those with failures need a cancellation also if they are not open.
+    with_failures = {id_ for id_, state in states.items() if state.failed}
+    open_ids = traffic.open_runs.among(set(run_ids) - with_failures, states)
     by_run = tagged_calls.by_run(traffic.calls.of_runs(run_ids))
     return {
         id_: by_run[id_]

@@ -24,7 +24,7 @@ from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, LockedCanvas
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow
 from flowctl.state.db.database import Database
-from flowctl.state.db.rows import delete, select, update
+from flowctl.state.db.rows import among, delete, select, update
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks.call_ends import record_reopened
 lazy from flowctl.state.calls import former_records
@@ -40,8 +40,8 @@ class CanvasFailures:
     def breakages(self, canvases: Sequence[str], causes: Sequence[str]) -> list[Breakage]:
         """Return where these canvases have failed, and where these calls have failed a canvas."""
         fields = (CanvasFailureRow.canvas, CanvasFailureRow.path, CanvasFailureRow.call_id)
-        conditions = [CanvasFailureRow.canvas.in_(some) for some in chunks(canvases)]
-        conditions += [CanvasFailureRow.call_id.in_(some) for some in chunks(causes)]
+        conditions = [among(self._database, fields[0], some) for some in chunks(canvases)]
+        conditions += [among(self._database, fields[2], some) for some in chunks(causes)]
         return [
             Breakage(Pointer(canvas, read_path(path) or ()), cause)
             for condition in conditions

@@ -33,7 +33,7 @@ from flowctl.state.calls.dropped import find_cancelled
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasRow
 from flowctl.state.db.database import Database
-from flowctl.state.db.rows import select
+from flowctl.state.db.rows import among, select
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
 from flowctl.state.networks.canvas_deletion import IS_KEPT, free_places
 
@@ -177,7 +177,7 @@ def keeping_canvases(database: Database, calls: Sequence[str]) -> list[CallId]:
     """Return the canvases that keep places in the runs of these calls."""
     runs: set[tuple[str]] = set()
     for some in chunks(calls):
-        runs.update(select(database, [CallRow.run_id], CallRow.id.in_(some)))
+        runs.update(select(database, [CallRow.run_id], among(database, CallRow.id, some)))
     return sorted({id_ for query in _OF_RUN for (id_,) in look_up(database, query, sorted(runs))})
 
 

@@ -47,12 +47,14 @@ _RunKeys = Sequence[tuple[str]]
 _FIRST_CALL = "SELECT id, status FROM call WHERE id = {0} AND run_id = id LIMIT 1"
 # With MIN, Postgres uses the index although all calls may belong to one run.
 _ANY_CALL = "SELECT MIN(run_id) FROM call WHERE run_id >= {0} AND run_id <= {0}"
-# With LIMIT in place of MIN, Postgres may read the finished calls of a long run.
+# With LIMIT in place of MAX, Postgres may read the finished calls of a long run.
 _OVERVIEW = f"""SELECT {{0}} AS id,
-    (SELECT MIN(status) FROM call WHERE run_id = {{0}} AND {IS_UNFINISHED}),
+    (SELECT MAX(status) FROM call WHERE run_id = {{0}} AND {IS_UNFINISHED}),
     (SELECT MIN(call_id) FROM queued_call WHERE run_id = {{0}}),
     (SELECT SUM(calls) FROM finished_count WHERE run_id = {{0}})"""
 """Most runs have neither unfinished nor sent calls, and need no queries for these."""
+_FIRST_OPEN_STATUS = min(set(CallStatus) - TERMINAL)
+"""A run whose calls have only earlier statuses in the alphabet, such as `failed`, has none open."""
 
 
 def _wait_columns(call_id: str) -> str:
@@ -197,7 +199,9 @@ class Runs(Repository):
         reader = _StateReader(self.database)
         overview = look_up(self.database, _OVERVIEW, run_keys)
         unfinished = [(run_id,) for run_id, status, _, _ in overview if status]
-        reader.add_recorded(unfinished)
+        reader.add_recorded(
+            [(run_id,) for run_id, last, _, _ in overview if last and last >= _FIRST_OPEN_STATUS]
+        )
         reader.add_unrecorded([(run_id,) for run_id, _, sent_call, _ in overview if sent_call])
         reader.add_unsuccessful(unfinished)
         reader.add_finished(run_keys, {run_id: int(calls or 0) for run_id, _, _, calls in overview})

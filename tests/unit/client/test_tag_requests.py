@@ -13,7 +13,7 @@ from flowctl import App, CallFailed, DeletedCalls, LocalFlow, parallel
 from flowctl.errors import NotFound, Refused
 from flowctl.model.calls.tag_requests import TagAction
 from flowctl.services.records import tags
-from flowctl.services.runs import tag_requests, tagged_cancellations
+from flowctl.services.runs import request_passes, tag_requests, tagged_cancellations
 from flowctl.services.runs.request_passes import RequestPasses
 from tests.apps.billing_app import (
     BROKEN,
@@ -158,6 +158,24 @@ def test_a_new_leader_completes_a_request(flow: LocalFlow, monkeypatch: pytest.M
     assert [successor.run() for _ in range(3)] == [1, 1, 0]
     assert places_with(flow, GONE) == set()
     assert flow.results(notify) == ["other"]
+
+
+@on_sqlite
+def test_the_scheduler_leaves_a_large_request_to_its_program_for_longer(
+    flow: LocalFlow, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    notify.send_many([GONE] * 5)
+    control, selector = flow._control, (f"tenant={GONE}",)
+    assert len(flow.results(notify)) == 5
+    tag_requests.store(control, TagAction.DELETE, selector, force=False, passes=1)
+
+    with monkeypatch.context() as patched:
+        patched.setattr(request_passes, "_SECONDS_PER_RUN", 3600)
+        RequestPasses(control).run_all()
+        assert len(tags.runs(control, selector)) == 5
+
+    RequestPasses(control).run_all()
+    assert tags.runs(control, selector) == []
 
 
 @on_sqlite
