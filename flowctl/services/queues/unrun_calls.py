@@ -94,7 +94,7 @@ class Endings:
             count, ends = self._control.store.traffic.parked.together(move_and_end)
         except StateDenied as error:
             # The account has more rights at the broker than its role has.
-            count, ends = len(move()), []
+            count, ends = len(self._control.store.traffic.parked.together(move)), []
             log.warning("cannot record that the calls in %s have ended: %s", self._queue, error)
 
         for outgoing, answers in ends:
