@@ -42,6 +42,7 @@ lazy from flowctl.state.db import (
 )
 lazy from flowctl.state.db.copy_erasure import CopyErasure
 lazy from flowctl.state.db.transaction_ids import TransactionIds
+lazy from flowctl.state.records import upgrade_retention
 lazy from flowctl.state.requests import sent_messages
 
 _FILE = re.compile(r"(\d{4})_\w+\.sql")
@@ -288,6 +289,8 @@ class Schema(Repository):
             postgres_commit.install(self.database)
         if 0 < present < FIRST_SCHEMA <= last:
             self._keep_in_production()
+        if applied and 0 < present < upgrade_retention.FIRST_SCHEMA <= last:
+            upgrade_retention.begin(self.database)
         if last == required_version():
             account_sql.refresh(self.database)
             TransactionIds(self.database).correct()

@@ -106,17 +106,19 @@ class Parking:
         """Find the parked queues that the broker has without need, and delete them if possible."""
         control = self._control
         renamed = control.store.renaming.history().former(filter(is_dead, model.owners))
-        names = {*unowned, *renamed, *self._former}
+        names = {*filter(is_dead, unowned), *renamed, *self._former}
         if (has_older_daemons := _has_older_daemons(control)) or self._has_older_daemons:
             # Each missing queue costs RabbitMQ a channel, so these are not checked for ever.
-            names.update(filter(is_dead, model.owners))
+            names.update(unowned, filter(is_dead, model.owners))
             names.update(purge.queue for purge in control.store.journal.trash())
 
         existing = set(control.broker.depth(sorted(names - _for_expired(model))))
         self._former = existing
-        self._has_older_daemons = has_older_daemons
         if existing:
             parking.park_from_broker(control, existing)
+        if self._has_older_daemons and not has_older_daemons:
+            parking.complete_upgrade(control)
+        self._has_older_daemons = has_older_daemons
 
         # Right after a change, a queue may still have the `ttl` that its recipe has lost.
         if not has_older_daemons and self._searches > 1:

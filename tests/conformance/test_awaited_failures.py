@@ -15,8 +15,8 @@ from flowctl.model.calls.failed_tickets import Aftermath
 from flowctl.model.calls.messages import OMITTED, Failure
 from flowctl.model.calls.tickets import issue
 from flowctl.model.cluster.access import Role
-from flowctl.model.cluster.retention import Age, DeadLetterSockets
-from flowctl.model.networks.flow import OnFailure, PlugSpec
+from flowctl.model.cluster.retention import Age
+from flowctl.model.networks.flow import NetworkSpec, OnFailure, PlugSpec
 from flowctl.model.states import CallStatus
 from flowctl.services.control import open_control
 from flowctl.services.queues import queues
@@ -42,13 +42,17 @@ def test_an_awaited_failure_and_its_event_outlast_the_retention_time(store: Stor
     )
     store.traffic.recorder.commit([other, stores.finished_commit("c", run_id="done")])
     later = stores.NOON + timedelta(days=36500)
-    sockets = DeadLetterSockets(possible=frozenset({"shop.parse.tick"}))
+    stores.apply(store, stores.shop())
     assert calls.count(CallFilter(call_id="a")) == 1
-    assert store.retention.older("calls", later, "", sockets) == 2
-    assert calls.expire(later, 10, letters=sockets) == 2
+    assert store.retention.older("calls", later) == 2
+    assert calls.expire(later, 10) == 2
     store.events.expire(later)
     assert store.traffic.retries.find_awaited([awaited, other.call]) == [awaited]
-    assert calls.expire(later, 10) == store.events.expire(later) == 1
+
+    stores.apply(store, NetworkSpec(name="shop"))
+    assert calls.expire(later, 10) == 1
+    store.events.expire(later)
+    assert store.traffic.retries.find_awaited([awaited]) == []
 
 
 @pytest.fixture

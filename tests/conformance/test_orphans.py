@@ -80,6 +80,14 @@ def test_the_queue_of_a_removed_socket_is_listed_when_the_removal_is_forgotten(
         assert orphan_depths(control) == {}
 
 
+def test_a_recent_removal_is_not_recorded_again(connect: Open, shop: str, waiting: str) -> None:
+    with connect() as control:
+        apply(control.store, NetworkSpec(name=shop, processors=(processor("p", "b"),)))
+        retention.collect(control, [Age(kind="events", seconds=3600)])
+        assert not control.store.events.list(kind="queue", action=left_queues.LEFT)
+        assert orphan_depths(control) == {waiting: 1}
+
+
 def test_the_queues_of_a_network_that_was_deleted_by_force_are_listed(
     connect: Open, shop: str, waiting: str
 ) -> None:

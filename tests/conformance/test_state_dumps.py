@@ -99,7 +99,8 @@ def test_a_dump_of_an_older_schema_is_migrated(dump: list[str], store: Store, ot
     other.dumps.load(iter(older), "dump")
     other.check_schema()
     loaded, dumped = rows_of(dump_lines(other)), rows_of(dump)
-    derived = {"processor": [], "finished_count": [], "previous_queue": []}
+    derived = {"processor": [], "finished_count": [], "previous_queue": [], "retention": []}
+    assert other.retention.ages() == store.retention.ages()
     assert loaded | derived == dumped | derived
     assert other.traffic.runs.state("run").finished == store.traffic.runs.state("run").finished == 5
     assert len(loaded["previous_queue"]) == len(loaded["socket"]) + len(loaded["plug"])

@@ -16,12 +16,14 @@ from flowctl.model.calls.commits import Claim
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.cluster.requests import FOR_AGENTS, CodeQuery, Request, RequestKind
+from flowctl.model.cluster.retention import Age
 from flowctl.model.ids import CallId
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec
 from flowctl.model.networks.limits import Scale
 from flowctl.model.networks.source import Source, SourceKind
 from flowctl.model.networks.webhooks import Webhook
+from flowctl.model.states import CallStatus
 from flowctl.state.db.drivers import Mode
 from flowctl.state.db.fields import PROJECT_PATH
 from flowctl.state.schema import Schema
@@ -139,6 +141,42 @@ def test_its_database_is_dropped_whole(
         assert store.schema()[0] == 0
         Schema(store.scheduling.database).migrate_to(PREVIOUS.schema)
         assert store.schema()[0] == PREVIOUS.schema
+
+
+@pytest.mark.slow("releases")
+@pytest.mark.parametrize("system", ["sqlite", "postgres"])
+def test_its_scheduler_cannot_expire_what_parked_messages_need(
+    interpreter: subprocess.Popen[str], system: str, tmp_path: Path, request: pytest.FixtureRequest
+) -> None:
+    url = f"sqlite:///{tmp_path / 'state.db'}"
+    url = url if system == "sqlite" else request.getfixturevalue("postgres_empty_url")
+    old = PreviousStore(interpreter, url)
+    old("store.migrate()")
+    old("store.retention.propose({'calls': 60, 'events': 70})")
+
+    with closing(open_store(url)) as store:
+        store.migrate()
+        old("store.retention.propose({'calls': 5, 'values': 5})")
+        assert [(age.kind, age.seconds) for age in store.retention.ages()] == [
+            ("calls", 60),
+            ("events", 70),
+        ]
+
+        store.retention.propose({"values": 8})
+        store.retention.set_age(Age(kind="calls", seconds=9, who="ana"))
+        store.retention.propose({"calls": 10})
+        assert [age.seconds for age in store.retention.ages()] == [9, 70, 8]
+        store.retention.take_back("calls")
+        assert [age.kind for age in store.retention.ages()] == ["events", "values"]
+
+        theirs = {age["kind"]: age["seconds"] for age in old("store.retention.ages()")}
+        assert min(theirs["calls"], theirs["values"]) > 3650 * 24 * HOUR
+
+        # Its dead letter may still be at the broker.
+        store.traffic.recorder.commit([stores.finished_commit(A, status=CallStatus.FAILED)])
+        assert store.retention.older("calls", after(10**9)) == 0
+        store.retention.end_unparked_letters()
+        assert store.retention.older("calls", after(10**9)) == 1
 
 
 @pytest.mark.slow("releases")

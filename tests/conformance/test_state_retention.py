@@ -5,10 +5,10 @@ from itertools import repeat
 
 import pytest
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.messages import Failure
-from flowctl.model.cluster.retention import DeadLetterSockets
+from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.states import CallStatus
 from flowctl.state.calls import call_deletion
 from flowctl.state.db.drivers import Mode
@@ -18,10 +18,8 @@ from tests.support.database_work import work_of
 from tests.support.stores import NOON, finished_commit
 
 LATER = NOON + timedelta(days=1)
+DEAD = QueueName("shop.parse.rows.dead")
 FAILED = {"status": CallStatus.FAILED, "failure": Failure(type="ValueError", message="broken")}
-LETTERS = DeadLetterSockets(
-    seen=frozenset({"shop.parse.rows"}), possible=frozenset({"shop.parse.rows"})
-)
 
 
 @pytest.fixture
@@ -37,6 +35,13 @@ def single(number: int, **fields: object) -> Finished:
     return finished_commit(f"c{number}", **{"run_id": f"c{number}", **times, **fields})
 
 
+def dead(number: int, **fields: object) -> Finished:
+    """Return such a call that has failed, with its dead letter."""
+    failed = single(number, result=None, **FAILED, **fields)
+    failed.outgoing = (stores.outgoing(failed.call.id, DEAD, run_id=failed.call.run_id),)
+    return failed
+
+
 def remaining(store: Store) -> set[str]:
     return set(stores.ids(store.traffic.calls.page(CallFilter(limit=10_000))[0]))
 
@@ -47,19 +52,35 @@ def test_the_work_for_a_call_does_not_grow_with_the_calls_that_are_kept(store: S
     work = []
     for count in (200, 1600):
         stores.empty(store)
-        failures = [single(number, result=None, **FAILED) for number in range(count)]
+        failures = [*map(dead, range(count))]
         store.traffic.recorder.commit([*failures, *map(single, range(count, 2 * count))])
-        work.append(work_of(store, lambda: store.traffic.calls.expire(LATER, letters=LETTERS)))
+        work.append(work_of(store, lambda: store.traffic.calls.expire(LATER)))
         assert remaining(store) == {failure.call.id for failure in failures}
     assert 0 < work[1] <= 10 * work[0]
 
 
 @pytest.mark.usefixtures("small_chunks")
 def test_a_dead_letter_keeps_the_first_call_of_its_run_in_an_earlier_period(store: Store) -> None:
-    failure = single(200, result=None, run_id="c0", parent="c0", **FAILED)
+    failure = dead(200, run_id="c0", parent="c0")
     store.traffic.recorder.commit([*map(single, range(200)), failure])
-    assert store.traffic.calls.expire(LATER, letters=LETTERS) == 199
+    assert store.traffic.calls.expire(LATER) == 199
     assert remaining(store) == {"c0", "c200"}
+
+
+def test_a_dead_letter_does_not_keep_the_other_failures_of_its_socket(store: Store) -> None:
+    store.traffic.recorder.commit([dead(0), dead(1), single(2, result=None, **FAILED)])
+    store.traffic.parked.delete_letters(["c1"])
+    assert store.retention.older("calls", LATER) == 2
+    assert store.traffic.calls.expire(LATER) == 2
+    assert remaining(store) == {"c0"}
+
+
+def test_the_record_of_a_removed_task_stays_while_its_message_is_parked(store: Store) -> None:
+    left = {"status": CallStatus.CANCELLED, "failure": Failure(type=REMOVED, message="gone")}
+    store.traffic.recorder.commit([single(number, result=None, **left) for number in (0, 1)])
+    store.traffic.parked.add([stores.outgoing("c0", QueueName("shop.parse.rows"))])
+    assert store.traffic.calls.expire(LATER) == 1
+    assert remaining(store) == {"c0"}
 
 
 def test_the_age_of_a_call_counts_from_its_end(store: Store) -> None:

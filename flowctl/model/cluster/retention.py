@@ -38,17 +38,3 @@ class Collected(Struct, frozen=True, kw_only=True):
     count: int
     size: int | None = None
     """Bytes that the removal frees; known only for caches."""
-
-
-class DeadLetterSockets(Struct, frozen=True, kw_only=True):
-    """The sockets (`network.processor.socket`) whose failed calls can still be retried."""
-
-    seen: frozenset[str] = frozenset()
-    """The sockets that have dead letters."""
-    possible: frozenset[str] = frozenset()
-    """These, and the sockets whose dead letters the broker may have failed to count."""
-    with_messages: frozenset[str] = frozenset()
-    """Apart from these: the sockets in whose queues the repeat of an older key may wait."""
-
-
-NO_LETTERS = DeadLetterSockets()

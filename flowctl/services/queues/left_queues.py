@@ -6,6 +6,7 @@ over AMQP. Until their messages are parked, the names come from the events of th
 
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
+from datetime import datetime
 
 from flowctl.errors import StateDenied
 from flowctl.model.addresses import (
@@ -60,16 +61,21 @@ def may_exist(control: Control, network: str) -> bool:
     )
 
 
-def record_unparked(control: Control, network: str = "") -> None:
-    """Record again the queues whose messages are still at the broker, before events expire.
+def record_unparked(control: Control, before: datetime, network: str = "") -> None:
+    """Record again the queues whose messages are still at the broker, if their events expire.
 
     Raises:
         BrokerUnavailable: it does not answer, so the events are still needed.
     """
-    names = {name for event in _events(control, network) for name in _of(event)}
-    known = {socket.queue for socket in control.store.flows.sockets(network)}
-    known |= {plug.queue for plug in control.store.flows.plugs(network)}
-    depths = control.broker.depth(sorted(names - known)) if names else {}
+    events = list(_events(control, network))
+    names = {name for event in events for name in _of(event)}
+    names -= {name for event in events if event.at >= before for name in _of(event)}
+    if not names:
+        return
+
+    flows = control.store.flows
+    names -= {owner.queue for owner in (*flows.sockets(network), *flows.plugs(network))}
+    depths = control.broker.depth(sorted(names))
     record(control, [name for name, depth in depths.items() if depth.total])
 
 

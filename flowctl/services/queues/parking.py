@@ -82,6 +82,12 @@ def park_outbox(control: Control) -> None:
             park_unsent(control, page)
 
 
+def complete_upgrade(control: Control) -> None:
+    """Tell the retention that 0.9.0 has no daemon left, and that its dead queues were emptied."""
+    park_outbox(control)
+    control.store.retention.end_unparked_letters()
+
+
 def park_leftover(control: Control, trash: QueueName) -> None:
     """Park what 0.9.0 has put into a queue of the trash, and delete that queue at the broker."""
     if not backlog.is_requested(control) and control.broker.depth([trash]):

@@ -9,30 +9,17 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from itertools import takewhile
 
-from msgspec.structs import replace
-
 from flowctl.base.system.polling import poll
 from flowctl.base.text.formatting import duration
-from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable, Denied, InvalidInput
-from flowctl.model.addresses import SocketName, dead_queue, has_socket, queue_of, socket_queue
+from flowctl.model.addresses import QueueName, SocketName, has_socket, queue_of, socket_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Right
-from flowctl.model.cluster.retention import (
-    AGES,
-    NO_LETTERS,
-    OF_NETWORKS,
-    VALUES,
-    Age,
-    Collected,
-    DeadLetterSockets,
-)
-from flowctl.model.networks.flow import PlugKind, Track
+from flowctl.model.cluster.retention import AGES, OF_NETWORKS, VALUES, Age, Collected
+from flowctl.model.networks.flow import Track
 from flowctl.model.networks.naming import nearest
-from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 lazy from flowctl.services import change_log
-lazy from flowctl.services.networks import renamed_queues
 lazy from flowctl.services.queues import backlog, left_queues, trash
 lazy from flowctl.services.records import call_changes
 lazy from flowctl.services.values import collection
@@ -209,19 +196,18 @@ def _before(now: datetime, age: Age) -> datetime:
 
 
 def _count_older(control: Control, kind: str, before: datetime, network: str) -> int:
-    letters = _sockets_to_keep(control, before, network) if kind == "calls" else NO_LETTERS
-    return control.store.retention.older(kind, before, network, letters)
+    repeating = _repeating_sockets(control, before, network) if kind == "calls" else []
+    return control.store.retention.older(kind, before, network, repeating)
 
 
-def _sockets_to_keep(control: Control, before: datetime, network: str) -> DeadLetterSockets:
-    """Return the sockets whose older calls are needed for messages in the broker."""
-    letters = _dead_letter_sockets(control, before, network)
+def _repeating_sockets(control: Control, before: datetime, network: str) -> list[QueueName]:
+    """Return the sockets, as recorded, in whose queues the repeat of an older key may wait."""
     repeated = control.store.retention.with_repeated_keys(before, network)
     recorded = [
         queue_of(name, SocketName(socket)) for name, socket in repeated if has_socket(socket)
     ]
     if not recorded:
-        return letters
+        return []
 
     # Without the record of its key, a repeat that is still queued would run.
     history = control.store.renaming.history()
@@ -231,54 +217,7 @@ def _sockets_to_keep(control: Control, before: datetime, network: str) -> DeadLe
         filled = {
             name for name, depth in backlog.due_depths(control, filled).items() if depth.total
         }
-    return replace(letters, with_messages=frozenset(q for q in recorded if present[q] in filled))
-
-
-def _dead_letter_sockets(control: Control, before: datetime, network: str) -> DeadLetterSockets:
-    """Return the sockets, as recorded, whose older failed calls have or may have dead letters.
-
-    Letters of 0.9.0 may be on their way from the broker. So an empty queue rules dead letters out
-    only for a socket with an error plug, whose failures seldom become dead letters, and for a
-    removed one.
-    """
-    older = CallFilter(network=network, status=(CallStatus.FAILED,), until=before)
-    if not (
-        calls := control.store.traffic.calls.representatives(older, renamed_queues.times(control))
-    ):
-        return NO_LETTERS
-
-    flows = control.store.flows
-    sockets_by_call = renamed_queues.present_sockets(control, calls)
-    sockets = set(sockets_by_call.values())
-    removed = sockets - {(socket.network, socket.name) for socket in flows.sockets()}
-    plugs = [plug for plug in flows.plugs() if plug.spec.kind is PlugKind.ERROR]
-    doubtful = removed | (sockets & {(plug.network, plug.spec.source) for plug in plugs})
-
-    with_letters = _with_dead_letters(control, sockets)
-    possible = with_letters | (sockets - doubtful)
-
-    names = [(queue_of(call.network, call.socket), sockets_by_call[call.id]) for call in calls]
-    return DeadLetterSockets(
-        seen=frozenset(name for name, socket_key in names if socket_key in with_letters),
-        possible=frozenset(name for name, socket_key in names if socket_key in possible),
-    )
-
-
-def _with_dead_letters(
-    control: Control, sockets: set[tuple[str, SocketName]]
-) -> set[tuple[str, SocketName]]:
-    """Return the sockets whose queue of dead letters is not empty.
-
-    If the broker does not report that, all of them are returned.
-    """
-    dead = {dead_queue(queue_of(*socket_key)): socket_key for socket_key in sockets}
-    try:
-        filled = control.store.traffic.parked.counts(dead).keys()
-        # After an upgrade, the broker has the letters of 0.9.0 until the scheduler has parked them.
-        unparked = control.broker.depth(sorted(dead.keys() - filled))
-    except BrokerUnavailable, Denied:
-        return sockets
-    return {dead[queue] for queue in dead if queue in filled or unparked.get(queue, Depth()).total}
+    return [queue for queue in recorded if present[queue] in filled]
 
 
 def _collection_row(age: Age, count: int) -> Collected:
@@ -302,7 +241,7 @@ def _remove(control: Control, kind: str, before: datetime, network: str) -> int:
 
 def _remove_events(control: Control, before: datetime, network: str) -> int:
     try:
-        left_queues.record_unparked(control, network)
+        left_queues.record_unparked(control, before, network)
     except BrokerUnavailable:
         return 0  # they are needed to find the queues that have no reader
     return control.store.events.expire(before, network)
@@ -326,7 +265,7 @@ def _remove_calls(
         before,
         network=network,
         with_cancellations=with_cancellations,
-        letters=_sockets_to_keep(control, before, network),
+        repeating=_repeating_sockets(control, before, network),
         turns=takewhile(lambda _: has_time(), poll(_PAUSE)),
     )
 

@@ -6,7 +6,7 @@ may have no record, so only `runs.py` can tell whether a run has ended.
 """
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
 from functools import partial, reduce
@@ -23,7 +23,6 @@ from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.inputs import restore
 from flowctl.model.calls.messages import OMITTED
 from flowctl.model.calls.values import HIDDEN, MAX_LISTED_INPUT, Value
-from flowctl.model.cluster.retention import NO_LETTERS, DeadLetterSockets
 from flowctl.model.ids import CallId, RunId, suggest_id
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
@@ -536,12 +535,12 @@ class Calls(Repository):
         network: str = "",
         *,
         with_cancellations: bool = False,
-        letters: DeadLetterSockets = NO_LETTERS,
+        repeating: Collection[str] = (),
         turns: Iterator[float] | None = None,
     ) -> int:
         """Delete at most `limit` of the `expired_calls` (of a network), and return their number."""
         deletion = CallDeletion(self.database, with_cancellations=with_cancellations, turns=turns)
-        where = partial(expired_calls, before, network, letters)
+        where = partial(expired_calls, before, network, repeating)
         return deletion.delete_older(before, network, where, limit)
 
 

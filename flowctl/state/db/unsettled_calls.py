@@ -67,14 +67,15 @@ def is_unsettled(call: Any) -> list[Any]:
     is_around = outer.run_id == call.run_id, (outer.id == call.id) | (call.canvas != "")
     has_failed = SQL(IS_UNFINISHED), SQL("status = 'failed'")
     unhandled = outer.select(SQL("1")).where(
-        *is_around, *has_failed, *is_outermost, ~_has_error_plug(outer)
+        *is_around, *has_failed, *is_outermost, ~has_error_plug(outer)
     )
 
     is_omitted = call.canvas.contains(KEEP_MARK)
     return [*is_silent(call), ~is_omitted, ~is_repeated(call), has_network, fn.EXISTS(unhandled)]
 
 
-def _has_error_plug(call: Any) -> Any:
+def has_error_plug(call: Any) -> Any:
+    """Return the condition that the socket of a call has an error plug since before its end."""
     is_of_errors = PlugRow.spec.cast("text").contains(f'"kind":"{PlugKind.ERROR}"')
     is_own = PlugRow.network == call.network, PlugRow.source == call.socket
     plugs = PlugRow.select(SQL("1")).where(*is_own, PlugRow.created_at <= call.finished_at)

@@ -16,7 +16,7 @@ from peewee import SQL, Expression, Value, fn
 from flowctl.model.calls.call_events import AS_NEW_CALL, GATHER
 from flowctl.model.calls.dropped_sends import DROPPED_SENDS
 from flowctl.model.calls.messages import PURGED, REMOVED
-from flowctl.model.cluster.retention import NO_LETTERS, Age, DeadLetterSockets
+from flowctl.model.cluster.retention import Age
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.tasks.derived_ids import ERA
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow
@@ -32,6 +32,7 @@ from flowctl.state.db.traffic_tables import (
     FiringRow,
     HeldCallRow,
     JournalRow,
+    ParkedMessageRow,
     QueuedCallRow,
     RetentionRow,
     SampleRow,
@@ -42,8 +43,9 @@ from flowctl.state.db.traffic_tables import (
     TimerRow,
     TrashRow,
 )
-from flowctl.state.db.unsettled_calls import is_unsettled
+from flowctl.state.db.unsettled_calls import has_error_plug, is_unsettled
 from flowctl.state.networks.journal import expired_changes
+from flowctl.state.records import upgrade_retention
 lazy from flowctl.state.db import catalogue, table_life
 lazy from flowctl.state.networks import name_changes
 
@@ -70,7 +72,10 @@ class Retention(Repository):
     @reading
     def ages(self) -> list[Age]:
         """Return the configured retention times, including those of the scheduler."""
-        return load(self.database, Age, RetentionRow, order=(RetentionRow.kind,))
+        is_real = RetentionRow.who != upgrade_retention.AUTHOR
+        rows = load(self.database, Age, RetentionRow, is_real, order=(RetentionRow.kind,))
+        suffix = upgrade_retention.SUFFIX
+        return [structs.replace(age, kind=age.kind.removesuffix(suffix)) for age in rows]
 
     @writing
     def set_age(self, age: Age) -> None:
@@ -80,18 +85,23 @@ class Retention(Repository):
     @writing
     def take_back(self, kind: str) -> None:
         """Remove the retention time that a user set."""
-        delete(self.database, RetentionRow, RetentionRow.kind == kind)
+        name = upgrade_retention.row_of(self.database, kind)
+        delete(self.database, RetentionRow, RetentionRow.kind == name)
 
     @writing
     def propose(self, ages: Mapping[str, float]) -> None:
         """Set the scheduler's retention times, where no user has set one."""
-        is_by_user = RetentionRow.who != ""
-        of_users = load(self.database, Age, RetentionRow, is_by_user, order=(RetentionRow.kind,))
-        set_by_users = {age.kind for age in of_users}
+        set_by_users = {age.kind for age in self.ages() if age.who}
         for kind in ages.keys() - set_by_users:
             self._write(Age(kind=kind, seconds=ages[kind]))
 
+    @writing
+    def end_unparked_letters(self) -> None:
+        """Let failures without a parked message expire: the broker has no dead letter of 0.9.0."""
+        upgrade_retention.end_unparked_letters(self.database)
+
     def _write(self, age: Age) -> None:
+        age = structs.replace(age, kind=upgrade_retention.row_of(self.database, age.kind))
         values = {"seconds": age.seconds, "who": age.who}
         if not update(self.database, RetentionRow, [RetentionRow.kind == age.kind], **values):
             insert(self.database, RetentionRow, [structs.asdict(age)])
@@ -102,7 +112,7 @@ class Retention(Repository):
         kind: str,
         before: datetime,
         network: str = "",
-        letters: DeadLetterSockets = NO_LETTERS,
+        repeating: Collection[str] = (),
     ) -> int:
         """Return how many records would be deleted; see `expired_calls`."""
         table = _RECORDS[kind]
@@ -110,7 +120,7 @@ class Retention(Repository):
             return count(self.database, table, *expired_changes(self.database, before, network))
         where = [table.at < before, *(within(table, network=network) if network else [])]
         if table is CallRow:
-            where = expired_calls(before, network, letters)
+            where = expired_calls(before, network, repeating)
         elif table is EventRow:
             where.append(event_may_expire())
         return count(self.database, table, *where)
@@ -144,13 +154,13 @@ class Retention(Repository):
 
 
 def expired_calls(
-    before: datetime, network: str, letters: DeadLetterSockets, period: Period | None = None
+    before: datetime, network: str, repeating: Collection[str], period: Period | None = None
 ) -> list[Any]:
     """Return the conditions for the calls that ended earlier, and to which no open work refers.
 
     A run with a dead letter is kept whole, and so is one whose replay or restart is on record: a
     repair needs their keys. With a `period`, which ends by `before`, only its calls and their runs
-    are read.
+    are read. In the queues of the `repeating` sockets, the repeat of an older key may wait.
     """
     where = _is_in(period, CallRow) if period else [CallRow.at < before]
     where.append(CallRow.status.in_(sorted(TERMINAL)))
@@ -160,10 +170,9 @@ def expired_calls(
     where += [~_may_repeat_purged_key(), ~awaits_dropped_steps(), ~_has_successor_run(before)]
     where.append(CallRow.run_id.not_in(_runs_with_returning_steps(network, period)))
     where.append(CallRow.run_id.not_in(_runs_with_unsettled_failures(network, period)))
-    if letters.possible:
-        where.append(CallRow.run_id.not_in(_runs_with_dead_letters(letters, network, period)))
-    if letters.with_messages:
-        where.append(~_may_have_queued_repeat(letters.with_messages))
+    where.append(CallRow.run_id.not_in(_runs_with_dead_letters(network, period)))
+    if repeating:
+        where.append(~_may_have_queued_repeat(repeating))
     return [*where, *within(CallRow, network=network)]
 
 
@@ -180,29 +189,27 @@ def _is_in_runs_of(call: Any, network: str, period: Period | None) -> list[Any]:
     return [call.run_id.in_(runs)]
 
 
-def _runs_with_dead_letters(letters: DeadLetterSockets, network: str, period: Period | None) -> Any:
-    """Return the runs whose failure has a dead letter, or may have one that needs stored state.
+def _runs_with_dead_letters(network: str, period: Period | None) -> Any:
+    """Return the runs whose failure has a dead letter, also in the trash, or needs stored state.
 
-    That state is what a retry of the dead letter continues from.
+    A retry from the record continues from that state, if a user has purged the dead letter.
     """
     failed = CallRow.alias("failed")
-    socket = failed.network.concat(".").concat(failed.socket)
 
     gathered = EventRow.select(EventRow.run_id).where(SQL("kind <> 'call'"), _is_of_gather())
     needs_state = failed.run_id.in_(gathered)
     for table in (FiringRow, StreamValueRow, CanvasFailureRow):
         needs_state |= fn.EXISTS(table.select(SQL("1")).where(table.call_id == failed.id))
 
-    # A failure that went over an error plug has outputs instead of a dead letter, unless it has
-    # expired.
-    may_have_letter = (failed.outputs == 0) | failed.error.startswith("expired:")
-    has_letter = socket.in_(sorted(letters.seen)) & may_have_letter
+    queue = failed.network.concat(".").concat(failed.socket)
+    has_socket = fn.EXISTS(SocketRow.select(SQL("1")).where(SocketRow.queue == queue))
+    can_continue = needs_state & has_socket & ~has_error_plug(failed)
+
     return failed.select(failed.run_id).where(
         SQL(IS_UNFINISHED),
         failed.status == CallStatus.FAILED,
         ~has_caught_failure(failed),
-        socket.in_(sorted(letters.possible)),
-        has_letter | needs_state,
+        _is_parked(failed) | upgrade_retention.has_unparked_letters() | can_continue,
         *_is_in_runs_of(failed, network, period),
     )
 
@@ -248,8 +255,14 @@ def _has_stored_message() -> Any:
     is_held = HeldCallRow.call_id == CallRow.id, SQL("reason <> 'ended'")
     has_timer = fn.EXISTS(TimerRow.select(SQL("1")).where(*is_delayed))
     has_held_call = fn.EXISTS(HeldCallRow.select(SQL("1")).where(*is_held))
-    is_in_trash = _is_in_trash(CallRow)
-    return (CallRow.status == CallStatus.CANCELLED) & (has_timer | has_held_call | is_in_trash)
+    is_stored = has_timer | has_held_call | _is_parked(CallRow) | _is_in_trash(CallRow)
+    return (CallRow.status == CallStatus.CANCELLED) & is_stored
+
+
+def _is_parked(call: Any) -> Any:
+    rows = ParkedMessageRow.select(SQL("1")).where(ParkedMessageRow.message_id == call.id)
+    # With EXISTS, Postgres may read all parked messages for each period.
+    return Expression(rows.limit(1), "IS NOT", SQL("NULL"))
 
 
 def _is_in_trash(call: Any) -> Any:
