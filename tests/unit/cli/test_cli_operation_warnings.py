@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from flowctl.model.addresses import dead_queue
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.networks.flow import NetworkSpec, SecretReference, Source, SourceKind
 from flowctl.model.states import AgentStatus
@@ -88,6 +89,7 @@ def test_a_backup_names_what_it_lacks_and_its_recovery_what_runs_again(
     stores.beat(control.store, "one", resources=Resources(networks_with_files=("shop", "gone")))
     control.store.fleet.mark_agents(["one"], AgentStatus.LOST, term=None)
     calls.send(control, sockets.find(control, "store.save"), [calls.json_payload("1")])
+    control.store.traffic.parked.add([stores.outgoing("failed", dead_queue("shop.store.save"))])
     file = str(tmp_path / "shop.backup")
     result = flowctl("backup", file)
     assert result.code

@@ -295,7 +295,7 @@ def describe_repeated_work(control: Control, loaded: Loaded) -> str:
     """
     schedules = [socket.spec.schedule for socket in control.store.flows.sockets()]
     counts = {
-        "message": message_count(loaded.rows),
+        "message": max(0, message_count(loaded.rows) - _count_parked(control)),
         "schedule": sum(not schedule.paused for schedule in schedules if schedule)
         + control.store.schedules.count(ScheduleFilter()),
     }
@@ -306,6 +306,15 @@ def describe_repeated_work(control: Control, loaded: Loaded) -> str:
         f"daemons here will run {work}, also if the original cluster has run or still runs them;"
         " start none in a rehearsal, and keep those of the original stopped"
     )
+
+
+def _count_parked(control: Control) -> int:
+    """Return the number of messages that run only if a user brings them back."""
+    parked, timers = control.store.traffic.parked, control.store.timers
+    present = queues.model_queue_names(control)
+    unconsumed = [name for name in parked.queues() if is_parked(name) or name not in present]
+    in_trash = timers.counts([name for name in timers.queues() if is_parked(name)])
+    return sum(parked.counts(unconsumed).values()) + sum(in_trash.values())
 
 
 def _count_lines(read: Iterator[str], report: Progress) -> Iterator[str]:
