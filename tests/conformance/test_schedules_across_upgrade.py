@@ -3,6 +3,7 @@
 import subprocess
 from collections.abc import Iterator
 from datetime import datetime, timedelta
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ from flowctl.services.calls import keyed_schedules
 from flowctl.services.control import Control, open_control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.networks import sockets
+from flowctl.state.db.drivers import Mode
 from schedulerd.schedules.cron import Cron
 from tests.support import stores
 from tests.support.previous_release import PREVIOUS, PreviousStore, shared_release
@@ -69,7 +71,13 @@ def test_no_due_time_is_lost_or_repeated(
         old(f"exec({code!r}, globals())")
 
     with open_control(settings, name="test", clock=clock) as control:
+        # Today's code, which applies the network for the previous release, reads this column.
+        database = control.store.scheduling.database
+        alter = partial(database.run, mode=Mode.WRITE)
+        alter(lambda: database.execute("ALTER TABLE rollout ADD COLUMN leftovers TEXT"))
         declare(control, Schedule(every=60, catchup=Catchup.ALL))
+        alter(lambda: database.execute("ALTER TABLE rollout DROP COLUMN leftovers"))
+
         lead_as_previous(130)
         assert len(control.broker.peek(QUEUE, limit=99)) == 2
         control.store.migrate()

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from msgspec import json, structs
+from psycopg2.errors import InsufficientPrivilege
 
 from flowctl import __version__
 from flowctl.errors import SchemaMismatch
@@ -375,6 +376,7 @@ def test_operators_of_either_release_scale_what_the_other_has_stored(
     assert "policy_scale" not in stored()
     assert PROJECT_PATH not in stored()
     known = json.encode(present).decode().replace(',"is_default":false', "")
+    known = known.replace('"container":', '"run_as":"","container":')  # only 0.9.0 has this key
     assert old("text(store.flows.processor('tasks', 'shop').spec)") == known
 
     scaled = "msgspec.structs.replace(p.spec, concurrency=2)"
@@ -383,6 +385,10 @@ def test_operators_of_either_release_scale_what_the_other_has_stored(
     )
     assert "policy_scale" in stored()
     assert PROJECT_PATH in stored()
+
+    as_root = """UPDATE processor SET spec = replace(spec, '"run_as":""', '"run_as":"root"')"""
+    with pytest.raises(InsufficientPrivilege, match="only its concurrency"):
+        team.sql("mixed_operator", as_root)
 
     with team.store("mixed_operator") as operator:
         processor = operator.flows.processor("tasks", "shop")

@@ -30,7 +30,7 @@ from msgspec import Struct, structs
 from flowctl import __version__
 from flowctl.base.text.formatting import plural, size
 from flowctl.broker.base import QueueSpec
-from flowctl.errors import InvalidInput, Refused, Unavailable
+from flowctl.errors import InvalidInput, Refused, SchemaMismatch, Unavailable
 from flowctl.features.backup.services.received_messages import WorkerSurvey
 from flowctl.model.addresses import QueueName, is_parked, replaced_queue
 from flowctl.model.calls.call_queries import CallFilter
@@ -257,7 +257,7 @@ def restore(
     values = collection.contents_outside(control) if replace else []
     if control.store.schema()[0]:  # version 0: the database has no tables yet
         _refuse_daemons(control)
-        former = queues.every_queue(control) if replace else []
+        former = list(_replaced_queues(control)) if replace else []
 
     def check() -> None:
         if not replace and (left := _count_waiting(control)):
@@ -336,9 +336,21 @@ def content(control: Control) -> str:
     _refuse_daemons(control)  # their workers get no messages while queues are read
     networks = plural(len(control.store.flows.networks()), "network")
     calls = plural(control.store.traffic.calls.count(CallFilter(all_records=True)), "call")
-    depths = backlog.depths(control, queues.every_queue(control)).values()
-    messages = sum(depth.total for depth in depths)
+    messages = sum(_replaced_queues(control).values())
     return f"{networks}, {calls} and {plural(messages, 'message')}"
+
+
+def _replaced_queues(control: Control) -> dict[QueueName, int]:
+    """Return the number of messages in each queue of a cluster that may not be migrated."""
+    try:
+        names = queues.every_queue(control)
+        depths = backlog.depths(control, names)
+    except SchemaMismatch:  # its dead letters and its trash are still at the broker
+        trash = [purge.queue for purge in control.store.journal.trash()]
+        names = [*(row.name for row in queues.rows_of(control)), *trash, *control.broker.queues()]
+        depths = control.broker.depth(names)
+
+    return {name: depths[name].total if name in depths else 0 for name in names}
 
 
 def _count_waiting(control: Control) -> Counter[str]:

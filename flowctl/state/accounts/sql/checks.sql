@@ -174,6 +174,8 @@ BEGIN
         IF OLD.requested_status = 'removed' OR flowctl_ends_rollout(OLD.network) THEN
             RETURN OLD;
         END IF;
+    ELSIF NEW.spec::jsonb ->> 'run_as' NOT IN ('', COALESCE(OLD.spec::jsonb ->> 'run_as', '')) THEN
+        NULL; -- Agents of 0.9.0 obey this key, which later releases omit.
     ELSIF (NEW.stable IS NULL OR NEW.stable = OLD.stable) AND flowctl_follows_verdict(
         OLD.network, 'processor', OLD.name, OLD.spec::jsonb, NEW.spec::jsonb
     ) THEN
@@ -200,7 +202,7 @@ $$;
 -- The specification of a processor without its concurrency.
 CREATE OR REPLACE FUNCTION flowctl_unscaled(spec jsonb) RETURNS jsonb
 LANGUAGE sql IMMUTABLE AS $$
-    SELECT ('@defaults'::jsonb || spec) - 'cpus' - 'policy_scale'
+    SELECT ('@defaults'::jsonb || spec) - 'cpus' - 'policy_scale' - 'run_as'
         -- See ProcessorSpecColumn; earlier releases stored no policy.
         || jsonb_build_object('scale', '{"policy": "backlog", "target": 0, "options": {}}'::jsonb
             || COALESCE(NULLIF(spec -> 'policy_scale', 'null'), spec -> 'scale', 'null'))
