@@ -18,11 +18,12 @@ _URL_PASSWORD = re.compile(r"""(://[^\s/:@"'<>]*:)(?!\d+[,;?#|)\]])[^\s/"'<>]+@"
 
 
 class Mask:
-    """Hides the values of some secrets."""
+    """Hides the values of some secrets; `fields` are hidden only in texts, and are not `known`."""
 
-    def __init__(self, values: Iterable[str] = ()) -> None:
+    def __init__(self, values: Iterable[str] = (), fields: Iterable[str] = ()) -> None:
         self._values = tuple(values)
-        texts = {text for value in self._values for text in forms_of(value)}
+        self._fields = tuple(fields)
+        texts = {text for value in self._values + self._fields for text in forms_of(value)}
         self._texts = tuple(sorted(texts, key=len, reverse=True))
 
     @cached_property
@@ -34,9 +35,9 @@ class Mask:
         """The values, as they are found in inputs, results and emitted values."""
         return KnownSecrets(self._values)
 
-    def with_values(self, values: Iterable[str]) -> Mask:
+    def with_values(self, values: Iterable[str], fields: Iterable[str] = ()) -> Mask:
         """Return a mask that also hides these values."""
-        return Mask([*self._values, *values])
+        return Mask([*self._values, *values], [*self._fields, *fields])
 
     def values_in(self, text: str) -> list[str]:
         """Return the forms of the values that a text contains."""

@@ -12,7 +12,7 @@ from flowctl.base.caller_warnings import warn_caller
 from flowctl.errors import InvalidArguments
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload
-from flowctl.model.calls.values import JSON
+from flowctl.model.calls.values import JSON, Value
 from flowctl.model.networks.flow import Argument, Socket
 from flowctl.portable.converters.record_types import check_names
 from flowctl.portable.converters.scalar_types import Mismatch
@@ -21,6 +21,9 @@ from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.tasks.signatures import arguments_of
 from flowctl.recipe.load.typed_contracts import first_violation, has_validator
 from flowctl.services.control import Control
+lazy from flowctl.base.text.secret_forms import MASK, forms_of
+lazy from flowctl.model.calls.secret_fields import secret_fields
+lazy from flowctl.model.calls.secret_parameters import is_secret_name
 lazy from flowctl.services.cluster import health
 
 _CLOSED = '"additionalProperties":false'
@@ -91,13 +94,30 @@ def _problem(socket: Socket, payloads: Sequence[Payload], is_delivery: bool) -> 
                 schema = argument.schema if (argument := named.get(name, catch_all)) else "{}"
                 schema = schema.replace(_CLOSED, _OPEN) if is_delivery else schema
                 if value is not ... and (violation := first_violation(schema, value, name)):
-                    return violation
+                    return _without_secrets(violation, name, value)
     except Mismatch as error:
         return str(error)
     except ValueError:  # such as a pattern that only Python can read: the task decides
         pass
 
     return ""
+
+
+def _without_secrets(violation: str, name: str, value: Any) -> str:
+    """Return a violation for the log of a sender.
+
+    >>> _without_secrets('password: "hush" is not of type "integer"', "password", "hush")
+    'password: its value does not fit the type'
+    >>> _without_secrets('login: {"token":"hush"} is no list', "login", {"token": "hush"})
+    'login: {"token":"***"} is no list'
+    """
+    if is_secret_name(name):
+        return f"{name}: its value does not fit the type"
+
+    for secret in secret_fields(Value(json.dumps(value).encode())):
+        for form in sorted(forms_of(secret), key=len, reverse=True):
+            violation = violation.replace(form, MASK)
+    return violation
 
 
 def _calls(arguments: Sequence[Argument], payloads: Sequence[Payload]) -> Iterator[dict[str, Any]]:

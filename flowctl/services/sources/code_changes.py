@@ -6,8 +6,9 @@ version has only the location.
 
 import difflib
 import io
+import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from functools import cache
 from itertools import islice
@@ -21,12 +22,17 @@ from flowctl.model.networks.snapshots import Blobs, CodeChange, StoredFile
 from flowctl.recipe.changes.diff import Action
 from flowctl.services.control import Control
 lazy from flowctl.base.text import texts
+lazy from flowctl.base.text.secret_variables import hidden
+lazy from flowctl.model.networks.hidden_variables import secret_name, with_references
+lazy from flowctl.model.networks.secret import SecretReference
 
 _MOST_FILES = 200
 """Files whose lines are compared; further ones are only named."""
 _MOST_BYTES, _MOST_LINES = 1 << 20, 10_000
 """The limits of a compared file: the time of a comparison can grow with the square of its lines."""
 _NOT_ALLOWED = "reading uploaded files needs the right to develop"
+_GIVEN_TEXT = re.compile(r"""(\b(\w++)["']?\]? *[:=] *(["']))((?:(?!\3)[^\\]|\\.)*)\3""")
+"""A name with a string, as in a dict, a keyword argument or an assignment."""
 
 
 class _Difference(NamedTuple):
@@ -52,6 +58,7 @@ def between(
             for difference in code.differences(before, after):
                 users[difference].append(name)
 
+    secrets = {*_secret_variables(old), *_secret_variables(new)}
     changes = []
     for number, difference in enumerate(sorted(users, key=lambda difference: difference.path)):
         if not difference.note and number < _MOST_FILES:
@@ -64,11 +71,33 @@ def between(
                 processors=tuple(users[difference]),
                 path=difference.path,
                 action=_action(difference),
-                lines=tuple(lines),
+                lines=tuple(_without_values(line, secrets) for line in lines),
                 note=note,
             )
         )
     return tuple(changes)
+
+
+def _secret_variables(network: NetworkSpec) -> Iterator[str]:
+    """Yield the variables whose secret value a recipe or the code has given."""
+    for spec in network.processors:
+        for name, value in with_references(spec).env.items():
+            if value == SecretReference(secret_name(spec.name, name)):
+                yield name
+
+
+def _without_values(line: str, variables: Collection[str]) -> str:
+    """Return a line of code without the secrets that it gives to these variables.
+
+    >>> _without_values('+env={"API_TOKEN": "live-4711", "ZONE": "north"}', ["API_TOKEN"])
+    '+env={"API_TOKEN": "***", "ZONE": "north"}'
+    """
+
+    def shown(given: re.Match[str]) -> str:
+        start, name, quote, value = given.groups()
+        return start + hidden(name, value) + quote if name in variables else given[0]
+
+    return _GIVEN_TEXT.sub(shown, line) if any(name in line for name in variables) else line
 
 
 def _sources(old: NetworkSpec, new: NetworkSpec) -> Iterator[tuple[str, Source, Source]]:

@@ -12,6 +12,7 @@ from flowctl.portable.formats.references import (
     substitute,
     whole_reference,
 )
+lazy from flowctl.model.calls.secret_fields import without_secret_fields
 
 MOST = 64 * 1024
 """Bytes of a body that are shown."""
@@ -33,7 +34,7 @@ def pretty(value: Value, *, most: int = MOST) -> str:
     >>> print(pretty(Value(bytes(range(4)), "application/octet-stream")))
     00000000  00 01 02 03                                      |....|
     """
-    value = with_descriptions(value)
+    value = without_secret_fields(with_descriptions(value))
     shown = value.body[:most]
     left = len(value.body) - most
     more = f"\n... {left:,} bytes more" if left > 0 else ""

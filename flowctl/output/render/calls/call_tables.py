@@ -41,6 +41,7 @@ from flowctl.portable.formats.references import full_size
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.formats.written_numbers import is_rounded
 lazy from flowctl.base.text.marked_secrets import masked_text
+lazy from flowctl.model.calls.secret_fields import without_secret_fields
 
 _PREVIEW_CHARACTERS = 48
 _JSON_TYPES = frozenset({JSON, ARGUMENTS, BOUND, FAILURE})
@@ -227,7 +228,7 @@ def is_text(value: Value) -> bool:
 
 def body_text(value: Value, limit: int = _PREVIEW_CHARACTERS) -> str:
     """Return the beginning of a body as one line of text."""
-    value = with_descriptions(value)
+    value = without_secret_fields(with_descriptions(value))
     body = value.body
     content_type = value.content_type
     if not is_text(value):

@@ -7,6 +7,7 @@ from functools import lru_cache
 from flowctl.base.text.formatting import one_line, printable
 from flowctl.model.calls.values import HIDDEN, Value
 from flowctl.output.render.basics.message_bodies import pretty, with_descriptions
+lazy from flowctl.model.calls.secret_fields import without_secret_fields
 
 _LONGEST = 48
 _MOST_FIELDS = 60
@@ -64,7 +65,7 @@ def _fields(given: Value) -> dict[str, str]:
     if given.content_type == HIDDEN:
         return {}
     try:
-        document = json.loads(with_descriptions(given).body)
+        document = json.loads(without_secret_fields(with_descriptions(given)).body)
     except ValueError, RecursionError:  # it was cut, or is no JSON
         return {"": one_line(pretty(given, most=4 * _LONGEST), _LONGEST)}
     fields: dict[str, str] = {}

@@ -9,7 +9,7 @@ from celery.exceptions import TimeLimitExceeded
 from agentd.runtime.failures import failure_of
 from agentd.runtime.values import Fault, ProgramError
 from agentd.worker.call.emitted_events import emission
-from agentd.worker.call.input_masks import mask_of
+from agentd.worker.call.input_masks import has_secrets, mask_of
 from agentd.worker.call.masking import Mask
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.call.sent_calls import Send
@@ -18,6 +18,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.flow import PlugKind, Track
 from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus
+from flowctl.output.render.basics.message_bodies import pretty
 from flowctl.portable.formats.type_marks import box, marked
 from tests.support import flows
 
@@ -89,6 +90,17 @@ def test_the_values_of_a_hidden_input_are_masked_beside_secrets() -> None:
     call = flows.item(route, body=b'{"cards": [{"number": 41111111, "name": "Ann Lee"}], "n": 1}')
     masked = mask_of(call, Mask(["s3cret"])).hide("1 number: 41111111, Ann Lee, s3cret")
     assert masked == "1 number: ***, ***, ***"
+
+
+def test_a_secret_field_is_recorded_for_programs_and_masked_for_people() -> None:
+    body = b'{"n": 1, "login": {"user": "anna", "password": "hush-4711"}}'
+    call = flows.item(flows.route(), body=body)
+    assert has_secrets(call)
+
+    call.mask = mask_of(call, Mask())
+    assert call.mask.hide("anna, hush-4711") == "anna, ***"
+    assert commit_of(call, flows.outcome()).finished.given.text == body.decode()
+    assert '"password": "***"' in pretty(call.input)
 
 
 def test_an_excluded_field_of_a_hidden_input_is_masked() -> None:
