@@ -82,6 +82,7 @@ def _return_numbers(home: Home, count: int) -> None:
 
 @pytest.mark.parametrize("options", ["", "-o json", "-o csv"])
 @pytest.mark.parametrize("count", [12, 13])
+@pytest.mark.slow
 def test_top_says_that_values_have_no_chart(home: Home, count: int, options: str) -> None:
     _return_numbers(home, count)
     output = _run(home, f"top processor/shop/parse {options}")
@@ -174,6 +175,7 @@ def test_a_trace_counts_the_joined_runs_that_it_lacks(
 
 
 @pytest.mark.parametrize("open_number", [0, 21])
+@pytest.mark.slow
 def test_waiting_results_and_cancelling_follow_all_joined_runs(
     home: Home, open_number: int
 ) -> None:

@@ -57,6 +57,7 @@ def failure_types(flow: LocalFlow) -> list[str]:
 
 
 @pytest.mark.parametrize("after", ["1d", "3d30m", "6d"], ids=["first", "between", "second"])
+@pytest.mark.slow
 def test_a_payment_ends_the_dunning_once(local: LocalFlow, after: str) -> None:
     dunning = dun.send("A")
     local.advance(after)

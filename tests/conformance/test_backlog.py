@@ -386,6 +386,7 @@ def test_each_message_is_found_by_its_id(stage):
 
 
 @pytest.mark.parametrize("kind", ["network", "processor"])
+@pytest.mark.slow
 def test_values_in_joins_prevent_a_deletion(stage, kind):
     purge(stage)
     with pytest.raises(Refused, match="2 messages wait"):

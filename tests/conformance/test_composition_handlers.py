@@ -400,6 +400,7 @@ def test_a_final_failure_reaches_the_error_plugs_once(flow: LocalFlow) -> None:
 
 
 @pytest.mark.parametrize("scope", ["call", "run"])
+@pytest.mark.slow
 def test_handlers_run_after_a_cancellation_and_resume_nothing(
     flow: LocalFlow, store: Store, scope: str
 ) -> None:
@@ -416,6 +417,7 @@ def test_handlers_run_after_a_cancellation_and_resume_nothing(
 
 @pytest.mark.parametrize("scope", ["call", "run"])
 @skips_time
+@pytest.mark.slow
 def test_a_cancellation_waits_for_what_a_handler_returns_and_sends(
     flow: LocalFlow, store: Store, scope: str
 ) -> None:

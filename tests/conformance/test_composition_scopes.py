@@ -58,6 +58,7 @@ def three_levels() -> None:
     PLANS["bottom"] = lambda: review.s("bottom") | work
 
 
+@pytest.mark.slow
 def test_the_last_step_ends_all_levels_and_sends_over_the_plugs(
     flow: LocalFlow, store: Store
 ) -> None:
@@ -237,6 +238,7 @@ def test_a_cancellation_ends_the_steps_at_any_depth_but_no_send(
 
 
 @pytest.mark.parametrize("depth", [0, 1])
+@pytest.mark.slow
 def test_the_cancellation_of_an_inner_composition_is_a_final_failure(
     flow: LocalFlow, store: Store, depth: int
 ) -> None:

@@ -229,6 +229,7 @@ def test_handlers_and_different_branches_have_their_own_rows(flow: LocalFlow) ->
 
 
 @both_ways
+@pytest.mark.slow
 def test_a_map_beside_a_call_is_no_map_of_maps(flow: LocalFlow) -> None:
     PLANS["beside"] = lambda: parallel(work.map(["a", "b"]), review.s("c")) | work.s("end")
     assert rows(flow, entry.send("beside").id) == [

@@ -177,6 +177,7 @@ def test_a_failed_order_can_be_ended(shop: LocalFlow, end: str) -> None:
     assert undecided(shop) == ["next"]
 
 
+@pytest.mark.slow
 def test_an_order_that_is_omitted_or_closed_from_outside_frees_its_place(shop: LocalFlow) -> None:
     PLANS["broken"] = lambda: work.s("x")
     PLANS["omitting"] = lambda: part.map(["one"], on_failure="omit")
@@ -205,6 +206,7 @@ def test_a_loop_keeps_its_place_through_all_rounds(shop: LocalFlow, customers: s
     assert undecided(shop) == ["next"]
 
 
+@pytest.mark.slow
 def test_steps_share_the_place_of_their_composition_one_at_a_time(shop: LocalFlow) -> None:
     PLANS["inner"] = lambda: charge.s("ann") | review
     PLANS["first"] = lambda: parallel(order.s("ann", "inner"), order.s("ann", "other"))
@@ -216,6 +218,7 @@ def test_steps_share_the_place_of_their_composition_one_at_a_time(shop: LocalFlo
     assert (undecided(shop), RAN) == (["next"], ["charge ann"])
 
 
+@pytest.mark.slow
 def test_shared_places_do_not_exceed_a_higher_concurrency(shop: LocalFlow) -> None:
     PLANS["first"] = lambda: parallel(pair.s("ann", "a"), pair.s("ann", "b"))
     for name in ("first", "second", "third"):
@@ -223,6 +226,7 @@ def test_shared_places_do_not_exceed_a_higher_concurrency(shop: LocalFlow) -> No
     assert undecided(shop) == ["a", "second"]
 
 
+@pytest.mark.slow
 def test_other_branches_of_the_run_do_not_share_the_place(shop: LocalFlow) -> None:
     PLANS["both"] = lambda: parallel(order.s("ann", "a"), work.s("b") | part)
     PLANS["b"] = lambda: order.s("ann", "c")
@@ -231,6 +235,7 @@ def test_other_branches_of_the_run_do_not_share_the_place(shop: LocalFlow) -> No
 
 
 @pytest.mark.parametrize("limit", [PartitionLimit(by="customer", concurrency=2), None])
+@pytest.mark.slow
 def test_waiting_calls_follow_a_changed_limit(shop: LocalFlow, limit: Any) -> None:
     for name in ("first", "second", "third"):
         order.send("ann", name)
@@ -242,6 +247,7 @@ def test_waiting_calls_follow_a_changed_limit(shop: LocalFlow, limit: Any) -> No
     assert len(taken.calls) == (1 if limit else 2)
 
 
+@pytest.mark.slow
 def test_a_removed_socket_keeps_the_place_and_a_purge_frees_it(shop: LocalFlow) -> None:
     order.send("ann", "first")
     assert undecided(shop) == ["first"]
@@ -334,6 +340,7 @@ def test_the_place_is_free_after_the_handlers(shop: LocalFlow, end: str) -> None
 
 
 @pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)
+@pytest.mark.slow
 def test_a_deadline_frees_the_place(shop: LocalFlow) -> None:
     PLANS["first"] = lambda: work.options(delay="3h").s("late").options(deadline="1h")
     order.send("ann", "first")

@@ -182,6 +182,7 @@ def test_a_time_zone_that_the_leader_lacks_is_reported(control, monkeypatch) -> 
     assert not not_fired(control)
 
 
+@pytest.mark.slow
 def test_a_restored_backup_continues_where_it_was_made(control) -> None:
     save(control, "acme", catchup=Catchup.ALL)
     save(control, "paused", paused=True)
@@ -198,6 +199,7 @@ def test_a_restored_backup_continues_where_it_was_made(control) -> None:
 
 
 @pytest.mark.parametrize("is_move", [False, True])
+@pytest.mark.slow
 def test_a_new_name_keeps_the_schedules_that_were_stranded_there(control, is_move) -> None:
     save(control, "stranded")
     save(control, "both")
@@ -231,6 +233,7 @@ def test_a_change_after_the_leader_has_read_a_schedule_wins(control, monkeypatch
 
 
 @pytest.mark.parametrize("few_calls", [False, True])
+@pytest.mark.slow
 def test_overlap_concerns_only_the_runs_of_one_schedule(control, monkeypatch, few_calls) -> None:
     monkeypatch.setattr("flowctl.state.calls.runs.FEW_OPEN_CALLS", 0)
     monkeypatch.setattr("flowctl.state.calls.runs._OPEN_CALLS_PER_SCHEDULE", 1 if few_calls else 9)
@@ -284,6 +287,7 @@ def test_the_commands_take_a_key(control) -> None:
 
 
 @pytest.mark.parametrize("verb", ["pause", "set", "rm"])
+@pytest.mark.slow
 def test_undo_after_a_command_does_not_revert_the_change_before_it(control, verb) -> None:
     save(control, "acme")
     schedules.put(control, "other", Schedule(every=60))
@@ -309,6 +313,7 @@ def test_listings_have_pages_and_filters(control) -> None:
     assert sum(len(table.rows) for table in kinds.whole(control, "schedule", Selection())) == 101
 
 
+@pytest.mark.slow
 def test_schedules_follow_a_move_and_renamings(control) -> None:
     save(control, "acme")
     cron = lead(control)

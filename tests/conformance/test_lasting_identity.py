@@ -278,6 +278,7 @@ def test_a_dead_letter_does_not_return_to_the_new_owner_of_a_name(
         assert find(f"{shop}.{name}") == f"{shop}x.{name}"
 
 
+@pytest.mark.slow
 def test_the_new_owner_of_a_name_neither_lists_nor_purges_former_calls(
     control: Control, shop: str
 ) -> None:
@@ -380,6 +381,7 @@ def test_the_purge_of_a_new_network_keeps_the_tags_of_the_former_one(
 
 
 @pytest.mark.parametrize("delay", [0.0, 3600.0])
+@pytest.mark.slow
 def test_the_undo_of_a_purge_keeps_a_later_send_of_the_key(
     control: Control, shop: str, delay: float
 ) -> None:
@@ -391,6 +393,7 @@ def test_the_undo_of_a_purge_keeps_a_later_send_of_the_key(
     assert [message.body for message in queues.peek(control, socket.queue)] == [b"2"]
 
 
+@pytest.mark.slow
 def test_a_key_that_was_purged_twice_returns(control: Control, shop: str) -> None:
     queue = f"{shop}.tasks.pay"
     sent = send(control, f"{shop}/tasks.pay")

@@ -118,6 +118,7 @@ CHANGES: dict[str, Callable[[Control], object]] = {
 
 
 @pytest.mark.parametrize("kind", ["processor", "network"])
+@pytest.mark.slow
 def test_only_the_lock_holder_may_change_the_processor(people: People, kind: str) -> None:
     locks.lock(people.ana, kind, "parse" if kind == "processor" else "shop", "month end")
     before, entries = state_of(people.daemon), len(people.daemon.store.journal.entries())

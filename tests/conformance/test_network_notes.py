@@ -9,6 +9,7 @@ from tests.support.stores import apply, shop
 
 
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
+@pytest.mark.slow
 def test_a_network_without_notes_gets_them(
     kind: str, tmp_path: object, request: pytest.FixtureRequest
 ) -> None:

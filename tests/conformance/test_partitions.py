@@ -158,6 +158,7 @@ def fair_line(store: Store, socket: str = SOCKET, **limit: object) -> Line:
     ("concurrency", "order"),
     [(1, "a3 a4 b1 a5 b2 a6 a7"), (2, "a3 b1 a4 b2 a5 a6 a7"), (9, "a3 b1 a4 b2 a5 a6 a7")],
 )
+@pytest.mark.slow
 def test_partitions_take_turns_under_a_limit_for_the_whole_task(
     store: Store, concurrency: int, order: str
 ) -> None:

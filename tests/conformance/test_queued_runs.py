@@ -66,6 +66,7 @@ def stage(request, tmp_path):
         control.broker.delete_all(queues.every_queue(control))
 
 
+@pytest.mark.slow
 def test_a_queued_run_is_listed_opened_and_cancelled(stage):
     control = stage.control
     control.store.flows.pause_socket(stage.network, "a.work", paused=True)

@@ -39,6 +39,7 @@ def run(store, name, count, *, per_commit=100, socket="store.save", **fields):
         store.traffic.recorder.commit(commits[first : first + per_commit])
 
 
+@pytest.mark.slow
 def test_the_calls_of_a_rare_task_are_found_without_those_of_a_busy_one(control, store):
     def read():
         assert len(activity.latest(control, RARE).calls) == 3
@@ -57,6 +58,7 @@ def test_the_calls_of_a_rare_task_are_found_without_those_of_a_busy_one(control,
     assert work_of(store, read) < low + 50  # the planner of Postgres reads some entries, too
 
 
+@pytest.mark.slow
 def test_a_stream_of_state_changes_reads_no_commits(control, store):
     def read():
         documents, _ = stream.read(control, Mark(), EventFilter(channels=("state",)))

@@ -134,6 +134,7 @@ def test_a_step_below_an_omitted_part_is_not_retried(
         retry(flow, flow.failures())
 
 
+@pytest.mark.slow
 def test_an_outcome_that_its_task_has_not_taken_is_no_input(
     flow: LocalFlow, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -105,6 +105,7 @@ def test_messages_follow_a_renamed_network(control: Control, shop: str) -> None:
     assert count_waiting(control, shop) == before
 
 
+@pytest.mark.slow
 def test_messages_of_removed_plugs_follow_a_renamed_network(control: Control, shop: str) -> None:
     fill(control, unroutable_queue(shop))
     renaming.rename_network(control, shop, f"{shop}new")
@@ -113,6 +114,7 @@ def test_messages_of_removed_plugs_follow_a_renamed_network(control: Control, sh
     assert queues.count_waiting(control, [parked, unroutable_queue(shop)]) == {parked: COUNT}
 
 
+@pytest.mark.slow
 def test_messages_sent_to_an_old_name_are_moved_later(control: Control, shop: str) -> None:
     fill(control, f"{shop}.price.total")
     renaming.rename_processor(control, f"{shop}/price", "cost")

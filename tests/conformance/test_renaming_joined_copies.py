@@ -92,6 +92,7 @@ def test_the_plugs_keep_their_queues(control: Control, address: str) -> None:
     assert [flows.spec(name) for name in names] == before
 
 
+@pytest.mark.slow
 def test_a_new_plug_takes_its_place_among_the_kept_ones(control: Control) -> None:
     renaming.rename_processor(control, "shop/stats", "figures")
     plugs = joined_queues(control)
@@ -103,6 +104,7 @@ def test_a_new_plug_takes_its_place_among_the_kept_ones(control: Control) -> Non
     ]  # fmt: skip
 
 
+@pytest.mark.slow
 def test_a_new_order_of_the_arguments_reaches_the_copies(control: Control) -> None:
     renaming.rename_processor(control, "shop/stats", "figures")
     first = structs.replace(LISTS.plugs[-1], name="first")
@@ -110,6 +112,7 @@ def test_a_new_order_of_the_arguments_reaches_the_copies(control: Control) -> No
     assert arguments(control, "figures-pair.all") == ["figures-sum.count", "figures-sum.add"]
 
 
+@pytest.mark.slow
 def test_another_copy_can_take_the_former_name(control: Control) -> None:
     renaming.rename_processor(control, "shop/stats", "figures")
     plugs, spec = joined_queues(control), control.store.flows.spec("shop")
@@ -126,6 +129,7 @@ def test_another_copy_can_take_the_former_name(control: Control) -> None:
     assert control.store.revision() == revision
 
 
+@pytest.mark.slow
 def test_functions_of_a_later_copy_send_by_the_same_names(control: Control) -> None:
     renaming.rename_processor(control, "lists/do", "job")
     apply(control.store, NetworkSpec(name="late", processors=(user("stats", "lists"),)))

@@ -55,6 +55,7 @@ def command(control, line):
 
 
 @pytest.mark.parametrize("line", ["undo -y", "restore n@1 -y", "restore n/p@1 -y"])
+@pytest.mark.slow
 def test_a_replaced_job_names_its_successor(me, line):
     planned = canaries.with_canary(me, plan(me, NEW), 10)
     with pytest.raises(Conflict, match=r"n@2 of p was withdrawn: replaced by n@3 \("):
@@ -90,6 +91,7 @@ def test_the_undo_of_an_earlier_release_ends_the_canary_but_that_of_a_scale_does
 
 
 @pytest.mark.parametrize(("end", "verb"), [("rollout abort n", "undo"), ("undo -y", "redo")])
+@pytest.mark.slow
 def test_withdrawn_code_returns_only_by_the_number_of_a_change(me, end, verb):
     apply(me.for_user("cli"), NEW, 10)
     assert command(me, end)[0] == 0
@@ -130,6 +132,7 @@ def test_a_revert_names_the_calls_that_wait_for_a_task_of_the_canary(me):
     assert "1 message left in n.p.g" in applied.summary
 
 
+@pytest.mark.slow
 def test_only_the_canary_has_the_new_timeout_and_only_the_stable_side_a_removed_task(me):
     apply(me, WITH_G, sockets=BOTH, timeout="30s")
     apply(me, NEW, 10, sockets={"f": {"retry": 2}}, timeout="1s", rate="1/s")
@@ -173,6 +176,7 @@ def use_as_processor(control):
 
 
 @pytest.mark.parametrize("obstruct", [lock, connect_another_network, use_as_processor])
+@pytest.mark.slow
 def test_plan_names_a_refusal_of_the_transaction(me, obstruct):
     apply(me, WITH_G, sockets=BOTH)
     obstruct(me)
@@ -295,6 +299,7 @@ def test_a_scheduler_withdraws_a_plug_to_an_outdated_copy(shared_postgres, tmp_p
         assert owner.store.flows.spec("n") == stable
 
 
+@pytest.mark.slow
 def test_a_canary_is_replaced_in_a_network_that_uses_another(me):
     def release(code, sockets, plugs=()):
         processors = {"p": python(code, sockets, canary="10%"), "vat": {"network": "tax"}}
@@ -351,6 +356,7 @@ def withdrawn_commit(me, code_of_q):
     return files
 
 
+@pytest.mark.slow
 def test_a_canary_with_a_part_of_withdrawn_code_does_not_let_a_repeated_job_release_it(me):
     withdrawn = withdrawn_commit(me, NEW)
     running = apply_processors(me, withdrawn | {"q": python(THIRD)}, commit="b" * 40).rollout
@@ -360,6 +366,7 @@ def test_a_canary_with_a_part_of_withdrawn_code_does_not_let_a_repeated_job_rele
     assert [rollout.id for rollout in me.store.rollouts.active("n")] == [running.id]
 
 
+@pytest.mark.slow
 def test_a_second_canary_of_withdrawn_code_proves_nothing_until_its_promotion(me):
     apply_processors(me, withdrawn_commit(me, OLD), "10%", commit="a" * 40)
     without_canary = {"p": python(NEW), "q": python(THIRD)}
@@ -398,6 +405,7 @@ def test_the_name_of_a_folder_does_not_prove_that_its_code_was_stable(me, tmp_pa
 
 
 @pytest.mark.parametrize("line", ["scale n/p=3", "delete processor n/q -y"])
+@pytest.mark.slow
 def test_the_undo_of_a_change_during_a_withdrawn_canary_leads_to_none_of_its_code(me, line):
     rollout = apply_processors(me, {"p": python(NEW), "q": python(NEW)}, "10%").rollout
     assert command(me, line)[0] == 0

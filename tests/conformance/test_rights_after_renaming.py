@@ -100,6 +100,7 @@ def delete_and_reuse(control: Control, way: str) -> None:
 
 
 @pytest.mark.parametrize("way", ["apply", "rename"])
+@pytest.mark.slow
 def test_a_limited_store_reads_nothing_of_a_deleted_network(control: Control, way: str) -> None:
     delete_and_reuse(control, way)
     heir = control.store.limit_to(["shop"])

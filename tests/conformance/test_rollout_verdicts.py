@@ -109,6 +109,7 @@ def failing(kind: str = "ValueError") -> dict[str, Any]:
     return {"status": CallStatus.RETRYING, "failure": Failure(type=kind, message="no")}
 
 
+@pytest.mark.slow
 def test_each_call_counts_once_until_the_canary_is_withdrawn(
     release: Release, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -155,6 +156,7 @@ def test_a_run_is_compared_when_all_its_calls_have_ended(release: Release) -> No
 @pytest.mark.parametrize(
     ("socket", "kind"), [("p.f", "deadline"), ("p.f", "expired"), ("other.f", "KeyError")]
 )
+@pytest.mark.slow
 def test_a_run_that_fails_without_a_failed_attempt_of_the_canary_counts(
     release: Release, socket: str, kind: str
 ) -> None:
@@ -184,6 +186,7 @@ def test_no_retry_is_suggested_if_no_call_of_the_canary_failed(release: Release)
 
 
 @pytest.mark.parametrize("is_caught", [False, True])
+@pytest.mark.slow
 def test_a_retry_is_suggested_while_it_would_run_calls(release: Release, is_caught: bool) -> None:
     owner = release.owner
     commit = stores.finished_commit(
@@ -236,6 +239,7 @@ def reviewed(control: Control, code: str, share: str | None = None, more: str = 
     return [warning for warning in warnings if "withdrawn release" in warning]
 
 
+@pytest.mark.slow
 def test_withdrawn_code_gets_all_runs_only_on_request(release: Release) -> None:
     release.record(20, **failing())
     assert release.look(20).state == "withdrawn"
@@ -253,6 +257,7 @@ def test_withdrawn_code_gets_all_runs_only_on_request(release: Release) -> None:
     assert not reviewed(owner, NEW)
 
 
+@pytest.mark.slow
 def test_aborted_code_is_refused_but_code_that_could_not_start_is_not(release: Release) -> None:
     owner = release.owner
     rollouts.end(owner, "n", RolloutState.WITHDRAWN)
@@ -319,6 +324,7 @@ def test_a_good_canary_is_promoted_only_by_the_leader_and_in_time(
     assert release.look().state == "promoted"
 
 
+@pytest.mark.slow
 def test_a_follower_needs_no_calls_and_the_verdict_says_so(
     store: Store, state_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -342,6 +348,7 @@ def test_a_follower_needs_no_calls_and_the_verdict_says_so(
         )
 
 
+@pytest.mark.slow
 def test_a_refused_promotion_is_left_to_a_user(
     store: Store, state_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -361,6 +368,7 @@ def test_a_refused_promotion_is_left_to_a_user(
         assert len(owner.store.flows.sockets("n")) == 2
 
 
+@pytest.mark.slow
 def test_a_canary_that_hangs_is_withdrawn(release: Release) -> None:
     release.record(60)
     release.look(60)

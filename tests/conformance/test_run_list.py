@@ -104,6 +104,7 @@ def test_runs_are_listed_and_filtered_also_before_their_first_record(flow: Local
         listed(flow, run_waits=("aproval",))
 
 
+@pytest.mark.slow
 def test_a_limited_reader_finds_only_the_runs_of_its_networks(flow: LocalFlow) -> None:
     ids = send_all(flow)
     search = flow._control.store.limit_to(["trips"]).traffic.run_search
@@ -114,6 +115,7 @@ def test_a_limited_reader_finds_only_the_runs_of_its_networks(flow: LocalFlow) -
     }
 
 
+@pytest.mark.slow
 def test_a_run_waits_for_a_worker_while_its_task_is_paused(flow: LocalFlow) -> None:
     handle = send_batch()
     control = flow._control
@@ -135,6 +137,7 @@ def test_a_run_waits_for_a_worker_while_its_task_is_paused(flow: LocalFlow) -> N
     assert control.store.traffic.run_search.count_queued([queue]) == {queue: 2}
 
 
+@pytest.mark.slow
 def test_a_long_run_does_not_hide_the_older_ones(
     flow: LocalFlow, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -155,6 +158,7 @@ def test_a_decision_counts_more_than_a_retry() -> None:
 
 
 @pytest.mark.parametrize("whole", [run_loader.WHOLE, 0])
+@pytest.mark.slow
 def test_a_run_has_the_same_number_of_calls_when_it_is_opened(
     flow: LocalFlow, monkeypatch: pytest.MonkeyPatch, whole: int
 ) -> None:
@@ -204,6 +208,7 @@ def test_a_decision_about_a_run_never_reaches_a_later_call(flow: LocalFlow) -> N
     assert len(run_calls.undecided(flow._control, handle.id)) == 1
 
 
+@pytest.mark.slow
 def test_each_term_of_a_filter_is_applied_or_refused(flow: LocalFlow) -> None:
     done = work.options(tags={"id": "a1", "team": "red"}).send("good")
     send_batch()
@@ -227,6 +232,7 @@ def test_each_term_of_a_filter_is_applied_or_refused(flow: LocalFlow) -> None:
         assert statuses(term) == [], term
 
 
+@pytest.mark.slow
 def test_a_replayed_failure_names_its_replay_and_advises_no_other(flow: LocalFlow) -> None:
     control = flow._control
     BROKEN.add("b")
@@ -249,6 +255,7 @@ def test_a_replayed_failure_names_its_replay_and_advises_no_other(flow: LocalFlo
         flow.resume()
 
 
+@pytest.mark.slow
 def test_an_open_run_does_not_seem_complete_after_its_map(flow: LocalFlow) -> None:
     PLANS["pay"] = lambda: work.map(["a", "b"]) | after.options(delay="1h")
     inner.send("pay")

@@ -116,6 +116,7 @@ def hold_app(control: Control, verb: str) -> None:
 
 
 @pytest.mark.parametrize(("verb", "status"), [("pause", "paused"), ("stop", "stopped")])
+@pytest.mark.slow
 def test_an_added_processor_is_held_with_its_app(control: Control, verb: str, status: str) -> None:
     hold_app(control, verb)
     planned = apply(control, further=REPORTS)
@@ -127,6 +128,7 @@ def test_an_added_processor_is_held_with_its_app(control: Control, verb: str, st
 
 
 @pytest.mark.parametrize(("verb", "status"), [("pause", "paused"), ("stop", "stopped")])
+@pytest.mark.slow
 def test_an_app_is_held_until_its_last_processor_runs(
     control: Control, verb: str, status: str
 ) -> None:
@@ -143,6 +145,7 @@ def test_an_app_is_held_until_its_last_processor_runs(
     assert held(control) == {"other": status}
 
 
+@pytest.mark.slow
 def test_a_processor_that_returns_is_paused_with_its_app(control: Control) -> None:
     apply(control, further=REPORTS)
     apply(control)

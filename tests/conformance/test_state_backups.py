@@ -50,6 +50,7 @@ def list_unsent(store: Store) -> list[tuple[str, str]]:
     return [(sent.queue, sent.message.id) for sent in store.traffic.outbox.list_unsent(later, 1000)]
 
 
+@pytest.mark.slow
 def test_messages_sent_meanwhile_are_in_the_backup(
     store: Store, spool: MessageSpool, other: Store
 ) -> None:
@@ -85,6 +86,7 @@ def test_nothing_is_kept_after_a_backup(store: Store) -> None:
         store.sent_messages.forget_sent("ben")
 
 
+@pytest.mark.slow
 def test_restore_releases_leases_and_claims_of_daemons(
     store: Store, spool: MessageSpool, other: Store
 ) -> None:

@@ -12,6 +12,7 @@ COUNT = 17
 
 
 @pytest.mark.parametrize("limit", [1, 5, COUNT, COUNT + 1])
+@pytest.mark.slow
 def test_pages_add_up_to_the_full_listing(store: Store, limit: int) -> None:
     store.traffic.recorder.commit(
         [

@@ -118,6 +118,7 @@ def test_a_version_selects_the_calls_of_its_copies(control: Control) -> None:
     assert selecting(control, CallFilter(), 0).tags == ("0",)
 
 
+@pytest.mark.slow
 def test_a_dump_of_schema_35_gets_the_numbers_of_its_processors(
     state_url: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:

@@ -159,6 +159,7 @@ def test_confirmations_of_lost_hosts_are_deleted_after_a_day(store: Store, cance
     ],
 )
 @pytest.mark.usefixtures("cancelled")
+@pytest.mark.slow
 def test_a_cancellation_needs_only_the_workers_that_can_receive_its_call(
     store: Store, recipient: Recipient, is_awaited: bool
 ) -> None:

@@ -70,6 +70,7 @@ def test_a_loaded_database_equals_the_dumped_one(dump: list[str], other: Store) 
     other.check_schema()
 
 
+@pytest.mark.slow
 def test_new_rows_are_numbered_after_the_loaded_ones(
     dump: list[str], store: Store, other: Store
 ) -> None:
@@ -80,6 +81,7 @@ def test_new_rows_are_numbered_after_the_loaded_ones(
     assert other.events.list(newest=True, limit=1)[0].id > last
 
 
+@pytest.mark.slow
 def test_a_dump_of_an_older_schema_is_migrated(dump: list[str], store: Store, other: Store) -> None:
     with closing(sqlite3.connect(":memory:")) as released:
         released.executescript((Path(__file__).parents[1] / "released/sqlite.sql").read_text())
@@ -115,6 +117,7 @@ def test_a_database_with_content_is_refused(dump: list[str], store: Store) -> No
     assert rows_of(dump_lines(store)) == rows_of(dump)
 
 
+@pytest.mark.slow
 def test_settings_without_a_network_are_kept(dump: list[str], other: Store) -> None:
     other.migrate()
     other.retention.set_age(Age(kind="calls", seconds=5, who="ana"))

@@ -15,6 +15,7 @@ from flowctl.state.store import Store, open_store
 from tests.support.stores import apply, beat, finished_commit, ids, shop
 
 
+@pytest.mark.slow
 def test_an_excerpt_has_the_newest_calls_and_older_failures(
     store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -46,6 +46,7 @@ def work_of(store: Store, outcome: Finished) -> int:
 
 @on_sqlite
 @pytest.mark.parametrize("end", [failure_commit, cancel_commit])
+@pytest.mark.slow
 def test_a_lost_step_costs_the_same_in_a_longer_list(
     store: Store, end: Callable[[Outgoing], Finished]
 ) -> None:

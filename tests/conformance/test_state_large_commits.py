@@ -64,6 +64,7 @@ def read_back(store: Store, batch: Sequence[Finished]) -> list[Any]:
     ],
     ids=["alike", "varied", "large result"],
 )
+@pytest.mark.slow
 def test_large_commit_records_the_same_as_small_commits(
     store: Store, batch: list[Finished], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -46,6 +46,7 @@ def run_together(store, program, ids, batch_size=1000):
 
 
 @pytest.mark.parametrize("name", PROGRAMS)
+@pytest.mark.slow
 def test_further_canvases_need_no_further_statements(store, name):
     def statements(count):
         with patch.object(Database, "cursor", autospec=True, side_effect=Database.cursor) as cursor:
@@ -59,6 +60,7 @@ def test_further_canvases_need_no_further_statements(store, name):
 
 # With 7, a commit has whole lists, the end of a list, and the beginning of another.
 @pytest.mark.parametrize("batch_size", [1, 7, 1000])
+@pytest.mark.slow
 def test_each_canvas_has_its_own_result_size_and_counts(store, batch_size):
     ids = ["r" * length for length in range(1, 9)]
     run_together(store, MAP, ids, batch_size)

@@ -95,6 +95,7 @@ ROUTER = source(
         (ROUTER, "price.total", {"kind": PlugKind.REJECT}, "only gates and approvals reject"),
     ],
 )
+@pytest.mark.slow
 def test_link_source_must_produce_output(
     store: Store, network: NetworkSpec, end: str, fields: dict[str, Any], reason: str
 ) -> None:

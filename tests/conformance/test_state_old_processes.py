@@ -201,6 +201,7 @@ def test_processes_of_the_previous_release_may_run(old: OldDatabase) -> None:
 @pytest.mark.parametrize(
     ("schema", "release"), [(43, "0.6.0"), (PREVIOUS.schema, EXCLUDED.version)]
 )
+@pytest.mark.slow
 def test_a_scheduler_that_does_not_lead_is_named(
     old: OldDatabase, schema: int, release: str
 ) -> None:

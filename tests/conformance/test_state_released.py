@@ -45,6 +45,7 @@ def released(released_url: str) -> Iterator[Store]:
         yield store
 
 
+@pytest.mark.slow
 def test_database_of_the_released_version_opens_intact(released: Store) -> None:
     released.check_schema()
     (network,) = released.flows.networks()

@@ -163,6 +163,7 @@ def socket_names(control: Control) -> list[str]:
     return [socket.name for socket in control.store.flows.sockets("n")]
 
 
+@pytest.mark.slow
 def test_an_added_socket_belongs_to_the_canary_and_ends_with_it(me: Control) -> None:
     rollout = apply(me, WITH_G, 10, sockets=BOTH)
     assert [socket.name for socket in assignment(me).stable_sockets] == ["p.f"]
@@ -191,6 +192,7 @@ def test_runs_are_divided_when_all_workers_have_loaded_the_canary(me: Control) -
     assert side.serving_at is not None
 
 
+@pytest.mark.slow
 def test_a_secret_of_the_stable_side_is_in_use_until_the_promotion(me: Control) -> None:
     secret_values.new_key(me)
     apply(me, OLD, env={"KEY": {"secret": "old"}})
@@ -233,6 +235,7 @@ def test_an_edit_of_the_code_or_a_renaming_is_refused_during_a_rollout(me: Contr
         (OLD, {"timeout": "1s"}, r"but processor p is changed \(timeout\)"),
     ],
 )
+@pytest.mark.slow
 def test_what_cannot_have_two_sides_is_refused(
     me: Control, code: str, keys: dict[str, Any], reason: str
 ) -> None:
@@ -286,6 +289,7 @@ def test_the_scheduler_may_only_return_to_the_previous_code(
         (None, 0, {"concurrency": 3}, (10, 900)),
     ],
 )
+@pytest.mark.slow
 def test_the_same_code_with_other_settings_gets_a_new_canary(
     me: Control, share: str | None, within: float, keys: dict[str, Any], expected: Any
 ) -> None:

@@ -151,6 +151,7 @@ def test_the_timeout_includes_a_slow_body() -> None:
 @pytest.mark.parametrize(
     "sent", [silence, b"", reply(500), reply(504), reply(200, b"ab")[:-1]], ids=range(5)
 )
+@pytest.mark.slow
 def test_a_post_that_may_have_run_is_repeated_only_with_a_key(sent: Reply) -> None:
     timeout = 0.3 if sent is silence else 30
     with web_server(sent) as server:

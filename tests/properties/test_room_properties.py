@@ -43,6 +43,7 @@ def returns(world):
 
 @pytest.mark.parametrize("reserves", [False, True])
 @pytest.mark.parametrize("block", BLOCKS)
+@pytest.mark.slow
 def test_room_is_made_with_the_fewest_moves_if_any_moves_make_it(block, reserves):
     needed_moves = 0
     for seed in seeds(block):
@@ -76,6 +77,7 @@ def test_room_is_made_with_the_fewest_moves_if_any_moves_make_it(block, reserves
 
 
 @pytest.mark.parametrize("block", BLOCKS)
+@pytest.mark.slow
 def test_production_gets_what_it_would_get_without_copies_and_the_fleet_comes_to_rest(block):
     for seed in seeds(block)[::4]:
         luck = random.Random(seed)

@@ -94,6 +94,7 @@ def test_half_of_the_time_goes_to_stepped_workers_whatever_flows_cost():
     assert shares.seconds["combined"] == pytest.approx(2 * shares.seconds["flows"], abs=1)
 
 
+@pytest.mark.slow
 def test_the_stepped_kinds_are_those_on_stepped_workers():
     assert {kind for kind in (*STEPPED, *LOCAL) if SERIES[kind](4).cluster} == STEPPED.keys()
 

@@ -89,6 +89,7 @@ def test_a_running_call_shows_for_how_long_and_where(home: Home) -> None:
     home.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_failure_traceback_and_input_are_on_the_first_page_of_a_call(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.run_command(f"call call/{THIRD}")

@@ -28,6 +28,7 @@ def changes(action: Action) -> bool:
 
 @pytest.mark.parametrize("preset", keymap.PRESETS)
 @pytest.mark.parametrize("tab", VIEW_TABS, ids=lambda tab: tab.name)
+@pytest.mark.slow
 def test_no_key_has_two_bindings(preset: str, tab: ViewTab) -> None:
     keys = keymap.load(REGISTRY, None, preset)
     for kind in KINDS_AND_NONE:

@@ -77,6 +77,7 @@ LEAVES = [leaf for name, place in COMMANDS.items() for leaf in leaves(load(place
 
 
 @pytest.mark.parametrize(("path", "command"), LEAVES, ids=[" ".join(path) for path, _ in LEAVES])
+@pytest.mark.slow
 def test_flowctl_command_works_the_same_after_a_colon(
     words: CommandNames, path: tuple[str, ...], command: Any
 ) -> None:

@@ -59,6 +59,7 @@ def visible_parts(error: BaseException) -> object:
 
 @pytest.mark.parametrize("way", COPIES)
 @pytest.mark.parametrize("kind", CLASSES, ids=lambda kind: kind.__name__)
+@pytest.mark.slow
 def test_pickled_error_keeps_all_its_fields(kind: type[FlowError], way: str) -> None:
     error = make_error(kind)
     assert vars(error).keys() >= {"message", "remedy", "__notes__"}

@@ -145,6 +145,7 @@ def test_a_table_behind_a_constructor_is_refused():
         (Field(validation_alias=AliasChoices("a", AliasPath("b", 0))), {"b": [3]}, {"count": 3}),
     ],
 )
+@pytest.mark.slow
 def test_a_field_is_read_under_both_its_names(kind, field, given, written):
     body = {"__annotations__": {"count": Annotated[int, field]}, "__module__": __name__}
     inner = {

@@ -25,6 +25,7 @@ from tests.unit.executors import BASE, Bench, printed_text, read_all, yields
 
 
 @pytest.mark.parametrize("file", sorted(PROGRAM.parent.glob("*.py")), ids=lambda file: file.name)
+@pytest.mark.slow
 def test_executor_needs_only_a_bare_old_python(file: Path) -> None:
     tree = ast.parse(file.read_text(), feature_version=(3, 11))
     imported: set[str] = set()
@@ -248,6 +249,7 @@ def breaks(n):
 
 
 @pytest.mark.parametrize("name", ["email", "itertools"])
+@pytest.mark.slow
 def test_user_code_does_not_shadow_imported_modules(load: Any, name: str) -> None:
     code = f"import urllib.request, {name}\ndef f(x): return {name}.__name__"
     assert load(code, "f", module=name).result("f") == name

@@ -130,6 +130,7 @@ def test_private_instances_use_no_copy_of_the_cluster(control: Control, project:
     assert folder != checkout(control)
 
 
+@pytest.mark.slow
 def test_the_lasting_folder_belongs_to_its_network(control: Control, project: Path) -> None:
     me, first = control.for_user("cli"), built(control).files
     apply(control, write(project, {TASKS: "def f(): return 2\n"}))

@@ -63,6 +63,7 @@ def warnings_of(tmp_path, monkeypatch):
         ("Route[str]", "order: int", "expected integer, got string"),
     ],
 )
+@pytest.mark.slow
 def test_a_plug_whose_values_do_not_fit(warnings_of, result, parameters, reason):
     (warning,) = warnings_of(result, parameters, plugs="app.plug(source, ship)")
     assert warning.startswith("checked_shop.py:26: tasks.ship takes ")
@@ -83,6 +84,7 @@ def test_a_plug_whose_values_do_not_fit(warnings_of, result, parameters, reason)
         ("Job", "job: Job", 'app.plug(source, ship, delay={"until": "at"})'),
     ],
 )
+@pytest.mark.slow
 def test_a_plug_whose_values_may_fit(warnings_of, result, parameters, plugs):
     assert warnings_of(result, parameters, plugs=plugs) == ()
 
@@ -123,6 +125,7 @@ def test_a_path_that_cannot_match(warnings_of, parameters, keys, reason):
         ("n: int, **others: str", "region"),
     ],
 )
+@pytest.mark.slow
 def test_a_path_that_may_match(warnings_of, parameters, path):
     assert warnings_of(parameters=parameters, keys=f'fair={{"by": "{path}"}}') == ()
 

@@ -9,6 +9,7 @@ from flowctl.cli.frame.lazy import load
 
 
 @pytest.mark.parametrize("name", COMMANDS)
+@pytest.mark.slow
 def test_every_command_exists_and_has_help(name: str) -> None:
     command = load(COMMANDS[name], name)
     ctx = typer.Context(command, info_name=name)

@@ -41,6 +41,7 @@ def test_the_tree_of_commands_is_complete() -> None:
 
 
 @pytest.mark.parametrize("path", PUBLIC)
+@pytest.mark.slow
 def test_the_help_of_a_command_ends_with_valid_examples(path: str) -> None:
     command = PUBLIC[path]
     text = command.get_help(typer.Context(command, info_name=path))

@@ -107,6 +107,7 @@ def test_the_stop_of_an_agent_is_awaited(flowctl: Command, control: Control) -> 
     assert "agent h1 is stopped" in flowctl.ok("stop", "agent", "h1", "--wait").err
 
 
+@pytest.mark.slow
 def test_asynchronous_calls_of_each_line_print_their_ids(flowctl: Command) -> None:
     sent = flowctl.ok("call", "store.save", "--each", "--async", "-o", "json", stdin="1\n2\n")
     queued = flowctl.ok("queue", "peek", "store.save", "-o", "json")
@@ -115,6 +116,7 @@ def test_asynchronous_calls_of_each_line_print_their_ids(flowctl: Command) -> No
     assert [item["id"] for item in queued.json["items"]] == ids
 
 
+@pytest.mark.slow
 def test_a_status_selects_among_the_unfinished_calls(flowctl: Command, control: Control) -> None:
     running = stores.call("b" * 32, status=CallStatus.RUNNING, finished_at=None)
     received = stores.call("c" * 32, status=CallStatus.RECEIVED, finished_at=None)

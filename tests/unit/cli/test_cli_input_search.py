@@ -25,6 +25,7 @@ def search(flow: LocalFlow, text: str, *options: str) -> tuple[list[str], str]:
     return re.findall(r"\b[0-9a-f]{32}\b", output), output
 
 
+@pytest.mark.slow
 def test_the_text_is_found_as_it_was_typed(flow: LocalFlow) -> None:
     texts = ("Zoë", 'say "hi"', "100%", "a_b", "it's")
     sent = {text: charge.send(f"<{text}>").id for text in texts}
@@ -55,6 +56,7 @@ def test_a_search_ends_at_its_limit_and_can_continue(
 
 @pytest.mark.parametrize("whole", [[], ["--run"]])
 @pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)
+@pytest.mark.slow
 def test_cancelling_an_invented_id_warns(flow: LocalFlow, whole: list[str]) -> None:
     code, output = run_command(flow._control, ["cancel", "0123456789abcdef" * 2, *whole])
     assert (code, "neither queued nor on record" in output) == (0, True)

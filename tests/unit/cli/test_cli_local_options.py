@@ -86,6 +86,7 @@ def test_data_gets_the_named_object(shop: Trials) -> None:
     assert "other: EURO" in shop("export shop").out
 
 
+@pytest.mark.slow
 def test_only_a_forced_redo_leaves_messages_behind(shop: Trials) -> None:
     for line in ("delete processor price -y", "undo", "send shop/price.do 1"):
         shop.prepare(line)

@@ -56,6 +56,7 @@ def test_wait_call_reports_a_failure(flow: LocalFlow) -> None:
     assert '"status": "failed"' in run_command(control, ["wait", "call", bad, "-o", "json"])[1]
 
 
+@pytest.mark.slow
 def test_a_gather_that_no_retry_can_continue_is_not_advised_one(flow: LocalFlow) -> None:
     PLANS["late"] = lambda: review.s("late").options(deadline="1h")
     run = scatter.send(["late"]).id

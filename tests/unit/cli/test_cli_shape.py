@@ -18,6 +18,7 @@ def flowctl(tmp_path_factory: pytest.TempPathFactory) -> Command:
     return Command(folder)
 
 
+@pytest.mark.slow
 def test_rows_columns_and_order_are_chosen(flowctl: Command) -> None:
     result = flowctl.ok(
         "ls", "processors", "--columns", "name,cpus", "--sort", "-name", "--no-headers"

@@ -64,6 +64,7 @@ def command(tmp_path_factory: pytest.TempPathFactory) -> Command:
     return command
 
 
+@pytest.mark.slow
 def test_each_kind_of_error_is_explained(command: Command) -> None:
     assert command.ok("errors", "explain").out.splitlines() == [
         "shop/price.total  KeyError: '''\"\"\"",

@@ -157,6 +157,7 @@ def test_all_commands_show_a_map_with_an_omitted_item_as_done(flow: LocalFlow) -
 
 @on_sqlite
 @pytest.mark.parametrize("is_sent", [False, True])
+@pytest.mark.slow
 def test_a_map_that_is_cancelled_as_a_whole_is_not_done(flow: LocalFlow, is_sent: bool) -> None:
     items = bill.map(TENANTS, omit_cancelled=True)
     month = items.send() if is_sent else monthly(omit_cancelled=True)

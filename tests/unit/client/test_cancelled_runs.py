@@ -147,6 +147,7 @@ def test_a_success_keeps_its_result_for_the_retry_of_its_clean_up(flow: LocalFlo
     assert run_states.read(flow._control, handle.id).status is RunStatus.DONE
 
 
+@pytest.mark.slow
 def test_the_cancellation_of_tagged_calls_spares_their_clean_up(flow: LocalFlow) -> None:
     def send_and_wait():
         inner.options(tags={"order": 1}).send("guarded")

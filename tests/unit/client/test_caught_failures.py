@@ -303,6 +303,7 @@ def test_a_clean_up_that_failed_after_a_cancellation_is_retried(
 
 
 @pytest.mark.parametrize("whole", [True, False])
+@pytest.mark.slow
 def test_a_cancellation_reports_the_clean_up_and_the_run_waits_for_it(
     flow: LocalFlow, whole: bool
 ) -> None:
@@ -350,6 +351,7 @@ def test_a_task_without_retries_polls_until_its_deadline(flow: LocalFlow) -> Non
 @pytest.mark.parametrize(
     ("errors", "outcome"), [([1, 2, 4, 5, 7], "ready"), ([2, 3, 4], "KeyError")]
 )
+@pytest.mark.slow
 def test_only_errors_in_a_row_end_a_poll(flow: LocalFlow, errors: list[int], outcome: str) -> None:
     assert shaky_poll.s(errors).options(deadline="1h").catch(rescue).send().result() == outcome
 
@@ -373,6 +375,7 @@ def test_an_error_below_a_deadline_does_not_mention_the_deadline(flow: LocalFlow
 
 
 @pytest.mark.parametrize("is_chain", [False, True])
+@pytest.mark.slow
 def test_an_item_that_is_omitted_after_its_handler_does_not_fail_the_run(
     flow: LocalFlow, is_chain: bool
 ) -> None:

@@ -61,6 +61,7 @@ def problems(flow: LocalFlow) -> list[str]:
 
 @pytest.mark.parametrize("choose", ["returns", *GENERATORS])
 @pytest.mark.parametrize(("chosen", "bills"), [("price", ["price"]), ("note", [])])
+@pytest.mark.slow
 def test_the_join_runs_only_with_its_required_arguments(
     load: Load, choose: str, chosen: str, bills: list[str]
 ) -> None:
@@ -72,6 +73,7 @@ def test_the_join_runs_only_with_its_required_arguments(
 
 
 @pytest.mark.parametrize("choose", GENERATORS)
+@pytest.mark.slow
 def test_a_position_fails_if_only_other_positions_have_the_argument(
     load: Load, choose: str
 ) -> None:
@@ -83,6 +85,7 @@ def test_a_position_fails_if_only_other_positions_have_the_argument(
 
 
 @pytest.mark.parametrize("choose", GENERATORS)
+@pytest.mark.slow
 def test_each_call_behind_a_generator_chooses_separately(load: Load, choose: str) -> None:
     plugs = "- p.fork -> p.split\n- p.split -> p.choose\n"
     flow = load(f"choose: {choose}, split: each", plugs + ORDER + PRICE)
@@ -93,6 +96,7 @@ def test_each_call_behind_a_generator_chooses_separately(load: Load, choose: str
 
 
 @pytest.mark.parametrize("choose", GENERATORS)
+@pytest.mark.slow
 def test_a_skipped_join_adds_no_value_to_a_later_gather(load: Load, choose: str) -> None:
     plugs = """- p.split -> p.fork
 - {from: p.bill, to: p.total, gather: p.split, on_failure: wait}
@@ -105,6 +109,7 @@ def test_a_skipped_join_adds_no_value_to_a_later_gather(load: Load, choose: str)
 
 
 @pytest.mark.parametrize("choose", GENERATORS)
+@pytest.mark.slow
 def test_the_join_is_skipped_if_a_later_call_ends_the_only_chosen_values(
     load: Load, choose: str
 ) -> None:
@@ -119,6 +124,7 @@ def test_the_join_is_skipped_if_a_later_call_ends_the_only_chosen_values(
 
 
 @pytest.mark.parametrize("choose", GENERATORS)
+@pytest.mark.slow
 def test_an_omitted_optional_argument_does_not_hide_a_short_generator(
     load: Load, choose: str
 ) -> None:
@@ -130,6 +136,7 @@ def test_an_omitted_optional_argument_does_not_hide_a_short_generator(
     assert flow.results("p.bill") == ["price"] * 2
 
 
+@pytest.mark.slow
 def test_an_omitted_optional_argument_adds_no_record_behind_the_join(load: Load) -> None:
     def records(names: list[str]) -> list[str]:
         calls = flow.send("p.start", [names, names]).trace().calls
@@ -148,6 +155,7 @@ def test_an_omitted_optional_argument_adds_no_record_behind_the_join(load: Load)
 
 
 @pytest.mark.parametrize("choose", ["fails", "{task: fails_later, stream: true}"])
+@pytest.mark.slow
 def test_the_join_is_skipped_if_the_only_substitute_is_for_another_argument(
     load: Load, choose: str
 ) -> None:

@@ -44,6 +44,7 @@ def counts(flow, handle):
     }
 
 
+@pytest.mark.slow
 def test_a_failed_step_is_one_failure(flow, shop):
     handle = shop.plugged.send(shop.Order(7, ["pot", "tea"]))
     control = flow._control
@@ -66,6 +67,7 @@ def test_a_failed_step_is_one_failure(flow, shop):
     assert text.count("KeyError") == 1
 
 
+@pytest.mark.slow
 def test_a_retried_step_leaves_no_failure(flow, shop, tmp_path):
     handle = shop.checkout.send(shop.Order(1, ["pot"]))
     repair(flow, tmp_path)
@@ -73,12 +75,14 @@ def test_a_retried_step_leaves_no_failure(flow, shop, tmp_path):
     assert {(call.status, call.failure) for call in handle.trace()} == {("finished", None)}
 
 
+@pytest.mark.slow
 def test_a_composition_of_a_program_fails_only_at_its_step(flow, shop):
     with pytest.raises(CallFailed, match="pot"):
         shop.price.map(["pot"]).then(shop.summary).call()
     assert failed_sockets(flow) == ["tasks.price"]
 
 
+@pytest.mark.slow
 def test_the_patterns_around_an_omitted_step_are_not_cancelled(flow, shop):
     handle = (shop.price | shop.review).map(["pot"], on_failure="omit").send()
     assert handle.result() == []
@@ -86,6 +90,7 @@ def test_the_patterns_around_an_omitted_step_are_not_cancelled(flow, shop):
     assert failed_sockets(flow) == ["tasks.price"]
 
 
+@pytest.mark.slow
 def test_a_rejection_is_one_failure_that_no_retry_undoes(flow, shop):
     handle = shop.checkout.send(shop.Order(1, ["samovar"]))
     flow.approvals(shop.review)[0].reject("too much")
@@ -100,6 +105,7 @@ def test_a_rejection_is_one_failure_that_no_retry_undoes(flow, shop):
         retrying.retry(flow._control, failed, named=True)
 
 
+@pytest.mark.slow
 def test_a_run_stays_failed_after_the_record_of_its_step_is_deleted(flow, shop):
     handle = shop.checkout.send(shop.Order(1, ["pot"]))
     (step,) = flow.failures()
@@ -108,6 +114,7 @@ def test_a_run_stays_failed_after_the_record_of_its_step_is_deleted(flow, shop):
     assert "2 calls, 1 failed" in trace_text(handle.trace().calls)
 
 
+@pytest.mark.slow
 def test_what_follows_a_composition_is_below_its_task(flow, shop):
     handle = shop.split.send([shop.Order(7, ["tea"])])
     by_socket = {call.socket: call for call in handle.trace()}
@@ -118,6 +125,7 @@ def test_what_follows_a_composition_is_below_its_task(flow, shop):
     }  # fmt: skip
 
 
+@pytest.mark.slow
 def test_a_replay_plan_counts_each_task_once(flow, shop):
     shop.split.send([shop.Order(7, ["tea"])])
     chosen = call_selectors.selecting(flow._control, CallFilter(), ["order=7"], "")

@@ -72,6 +72,7 @@ def test_a_retry_completes_the_list_of_a_gather(flow, load, repair):
 
 @pytest.mark.parametrize("stream", [False, True])
 @pytest.mark.parametrize("sends", [[["ann"], ["bob"]], [["ann", "bob"]]], ids=["runs", "call"])
+@pytest.mark.slow
 def test_a_failed_branch_of_a_choice_shifts_no_pair(flow, load, repair, stream, sends):
     load({"task": "read", "stream": stream})
     for names in sends:
@@ -81,6 +82,7 @@ def test_a_failed_branch_of_a_choice_shifts_no_pair(flow, load, repair, stream, 
 
 
 @pytest.mark.parametrize("stream", [False, True])
+@pytest.mark.slow
 def test_a_value_that_is_stopped_on_its_branch_shifts_no_pair(flow, load, stream):
     load({"task": "read", "stream": stream}, locate="known_only")
     flow.send("p.read", ["cem", "bob"])
@@ -94,6 +96,7 @@ def test_a_retried_stream_continues_its_pairs(flow, load, repair):
     assert (sorted(flow.results("p.label")), waiting(flow)) == (LABELS, [])
 
 
+@pytest.mark.slow
 def test_calls_that_choose_different_branches_are_not_paired(flow, load):
     load("choose", ["each read", *LABEL])
     flow.send("p.each", ["bob", "cem"])

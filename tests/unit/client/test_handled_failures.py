@@ -165,6 +165,7 @@ def test_the_shell_asks_only_on_a_terminal(
     ("entry", "socket", "failure_type"),
     [("silent.start", "silent.start", "segment"), ("p.fork", "p.pair", "incomplete")],
 )
+@pytest.mark.slow
 def test_a_failure_without_a_dead_letter_is_reported_until_its_run_is_given_up(
     cuts: LocalFlow, entry: str, socket: str, failure_type: str
 ) -> None:

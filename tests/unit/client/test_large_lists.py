@@ -66,6 +66,7 @@ def stored_sizes(flow: LocalFlow) -> list[int]:
     ("sizes", "stored"),
     [([2000, 2000], []), ([3000, 1, 4000], [7]), ([9000, 1], [9]), ([3000, 4000, 9000], [7, 9])],
 )
+@pytest.mark.slow
 def test_the_next_step_gets_the_list(flow: LocalFlow, sizes: list[int], stored: list[int]) -> None:
     assert fetch.map(sizes).then(measure).call() == sizes
     assert stored_sizes(flow) == stored

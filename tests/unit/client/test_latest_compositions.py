@@ -56,6 +56,7 @@ def status(flow, handle):
 
 
 @pytest.mark.parametrize(("task", "price"), [(rate, 30), (amount, 6)])
+@pytest.mark.slow
 def test_a_further_value_does_not_end_the_composition(flow, first, task, price):
     second = task.send(3)
     flow.advance("1m")

@@ -42,6 +42,7 @@ app.plug(check, total, gather=numbers)
         ([1, 2], True, 2, "the end of the stream"),
     ],
 )
+@pytest.mark.slow
 def test_the_end_is_no_value(values: list[int], pauses: bool, arrived: int, missing: str) -> None:
     with LocalFlow() as flow:
         numbers.send(values, pauses)

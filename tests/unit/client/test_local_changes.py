@@ -180,6 +180,7 @@ def test_waiting_values_stay_with_their_run_after_a_change_to_the_default_rule(r
 
 
 @pytest.mark.parametrize("join", ["latest", {"by": "id"}])
+@pytest.mark.slow
 def test_a_join_with_values_gets_another_timeout_but_not_another_rule(run, join):
     run.begin(JOIN, 2, "p.s")
     run.apply(JOIN, j={"task": "pair", "join": {"timeout": "1h"}})

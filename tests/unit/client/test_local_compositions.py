@@ -69,6 +69,7 @@ def is_done(flow, handle):
     return RunProgress(flow._control, handle.id).check().done
 
 
+@pytest.mark.slow
 def test_a_program_composes_tasks(flow, shop):
     assert shop.price.map(["tea", "cup"]).call() == [Decimal("4.5"), Decimal(9)]
     assert shop.price.map([]).call() == []
@@ -78,6 +79,7 @@ def test_a_program_composes_tasks(flow, shop):
     assert shop.split.s([shop.Order(1, [])]).call() == [shop.Order(1, [])]
 
 
+@pytest.mark.slow
 def test_a_step_with_all_its_arguments_ignores_the_previous_result(flow, shop):
     assert (shop.count_down.s(0) | shop.price.s("cup")).call() == Decimal(9)
 
@@ -90,6 +92,7 @@ def test_the_result_of_a_composition_is_that_of_its_task(flow, shop, tmp_path):
     assert ledger(tmp_path) == ["charge 1 13.5", "checkout 1", "price cup", "price tea"]
 
 
+@pytest.mark.slow
 def test_a_key_runs_a_waiting_task_once(flow, shop, tmp_path):
     order = shop.Order(1, ["samovar"])
     handles = [shop.checkout.options(key="one").send(order) for _ in range(2)]
@@ -100,6 +103,7 @@ def test_a_key_runs_a_waiting_task_once(flow, shop, tmp_path):
     assert ledger(tmp_path) == ["charge 1 900", "checkout 1", "price samovar"]
 
 
+@pytest.mark.slow
 def test_a_rejection_ends_the_composition(flow, shop):
     handle = shop.checkout.send(shop.Order(1, ["samovar"]))
     flow.approvals(shop.review)[0].reject("too much")
@@ -108,6 +112,7 @@ def test_a_rejection_ends_the_composition(flow, shop):
     assert flow.results(shop.charge) == []
 
 
+@pytest.mark.slow
 def test_a_collection_fails_with_its_part_and_continues_after_the_retry(flow, shop, tmp_path):
     handle = shop.checkout.send(shop.Order(1, ["tea", "pot"]))
     with pytest.raises(CallFailed, match="pot"):
@@ -138,6 +143,7 @@ def test_plugs_and_gathers_receive_the_result_of_a_composition(flow, shop, tmp_p
     assert flow.failures() == []
 
 
+@pytest.mark.slow
 def test_an_error_plug_receives_the_failure_of_a_composition(flow, shop):
     shop.app.plug(shop.checkout, shop.report, on="error")
     shop.checkout.send(shop.Order(1, ["pot"]))
@@ -167,6 +173,7 @@ def test_a_failure_that_is_retried_before_its_report_is_read_reaches_no_plug(
         assert is_done(flow, handle)
 
 
+@pytest.mark.slow
 def test_a_step_inside_an_omitted_part_is_not_retried(flow, shop, tmp_path):
     orders = [shop.Order(1, ["pot"]), shop.Order(2, ["tea"])]
     assert shop.checkout.map(orders, on_failure="omit").call() == ["2: 4.5"]
@@ -190,12 +197,14 @@ def test_the_key_of_a_composition_of_other_tasks_is_refused(flow, shop, first):
             other.send(key="one")
 
 
+@pytest.mark.slow
 def test_the_key_of_a_composition_is_free_once_its_failed_step_is_removed(flow, shop, tmp_path):
     shop.checkout.options(key="one").send(shop.Order(1, ["pot"]))
     removed_failures.remove(flow._control, errors(flow))
     assert shop.checkout.options(key="one").call(shop.Order(1, ["tea"])) == "1: 4.5"
 
 
+@pytest.mark.slow
 def test_the_key_of_a_failure_in_a_cancelled_run_is_refused(flow, shop):
     keyed = shop.checkout.options(key="one")
     handle = keyed.send(shop.Order(1, ["pot"]))
@@ -213,12 +222,14 @@ def test_a_program_is_refused_the_key_of_its_cancelled_composition(flow, shop):
         shop.price.map(["tea"]).send(key="one")
 
 
+@pytest.mark.slow
 def test_the_result_of_a_run_is_not_the_one_success_among_failures(flow, shop):
     handle = shop.checkout.send(shop.Order(1, ["tea", "pot"]))
     with pytest.raises(CallFailed, match="pot"):
         handle.run_result(shop.price)
 
 
+@pytest.mark.slow
 def test_a_cancelled_task_cancels_its_composition(flow, shop):
     handle = shop.checkout.send(shop.Order(1, ["samovar"]))
     handle.cancel()
@@ -226,6 +237,7 @@ def test_a_cancelled_task_cancels_its_composition(flow, shop):
     assert (handle.status, flow.approvals(shop.review)) == ("cancelled", [])
 
 
+@pytest.mark.slow
 def test_a_task_repeats_itself_by_returning_its_next_call(flow, shop):
     assert shop.count_down.call(5) == 0
 

@@ -123,6 +123,7 @@ def test_a_gather_that_has_failed_does_not_fail_again(start):
 
 
 @pytest.mark.parametrize("source", ["price", "prices"])
+@pytest.mark.slow
 def test_a_join_is_skipped_when_an_awaited_failure_is_deleted(start, source):
     sockets = {"fork": "same", "price": "price", "prices": {"stream": True}, "join": "pair"}
     plugs = [f"fork {source}", f"{source} join argument=a", "fork join argument=b"]
@@ -265,6 +266,7 @@ def test_a_retry_is_kept_as_long_as_its_failure(start, monkeypatch):
 
 
 @pytest.mark.parametrize("plugs", [[], ["order all on=error"]])
+@pytest.mark.slow
 def test_a_tagged_failure_is_cancelled_alone(start, monkeypatch, plugs):
     sockets = SOCKETS | {"same": {"task": "same", "tags": {"order": "id"}}, "order": "price_of"}
     with start(sockets, ["each same", "same order", *plugs]) as flow:

@@ -73,6 +73,7 @@ def test_a_gather_gets_the_values_of_routes_that_meet_again(start, seed, stream)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.slow
 def test_a_position_contributes_all_values_of_its_branches_and_generators(start, seed):
     sockets = {"each": "each", "inner": "each", "merge": "same", "all": "same"}
     plugs = ["each inner", "each merge", "inner merge", "merge all gather=p.each"]
@@ -101,6 +102,7 @@ def test_nested_gathers_keep_empty_lists(start, stream):
         ("omit", [[10, 30]], [[10, 30]], ["omitted"]),
     ],
 )
+@pytest.mark.slow
 def test_on_failure_decides_about_a_failed_value(
     start, monkeypatch, on_failure, before, after, failures
 ):
@@ -169,6 +171,7 @@ def test_a_join_pairs_the_values_of_one_fork_also_after_a_failure(start, monkeyp
 
 
 @pytest.mark.parametrize("stream", [False, True])
+@pytest.mark.slow
 def test_a_join_without_a_partner_is_skipped_for_its_gather(start, stream):
     sockets = {"take": {"task": "each", "stream": stream}, "price": "price"}
     sockets |= {"right": "only_odd", "pair": "pair", "all": "same"}
@@ -182,6 +185,7 @@ def test_a_join_without_a_partner_is_skipped_for_its_gather(start, stream):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.slow
 def test_a_single_value_is_paired_with_each_position(start, seed):
     sockets = {"take": "same", "each": "each", "pair": "pair", "all": "same"}
     plugs = ["take each", "take pair argument=a", "each pair argument=b", "pair all gather=p.each"]
@@ -202,6 +206,7 @@ def test_a_join_waits_for_an_optional_argument_of_its_fork(start):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.slow
 def test_a_gathered_list_fills_an_argument(start, seed):
     sockets = {"take": "same", "each": "each", "price": "price", "pair": "pair"}
     plugs = ["take each", "each price", "take pair argument=a"]

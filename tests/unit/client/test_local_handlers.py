@@ -83,6 +83,7 @@ def test_a_handler_that_raises_another_failure_fails_at_once(flow):
 
 
 @pytest.mark.parametrize("kind", ["declined", "cancelled", "killed", "interrupted"])
+@pytest.mark.slow
 def test_the_type_of_a_raised_failure_decides_nothing(flow, kind):
     (failure,) = tasks.refuse.map([kind], on_failure="keep").call()
     assert (failure.type, failure.message, failure.details) == (kind, "not today", {"code": 51})

@@ -88,6 +88,7 @@ def test_all_schedules_that_are_not_paused_fire_by_default(local_flow, shop):
 
 
 @pytest.mark.parametrize("name", [None, "report", "tasks.report", "shop/report"])
+@pytest.mark.slow
 def test_only_the_chosen_schedule_fires_and_its_plugs_stay(local_flow, shop, name):
     local_flow.load(shop.app, schedules=[name or shop.report])
     assert calls_in_an_hour(local_flow, shop.relay, shop.report, shop.archive) == [0, 2, 2]

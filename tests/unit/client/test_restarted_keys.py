@@ -57,6 +57,7 @@ def test_an_undone_saga_starts_again_until_it_succeeds(flow: LocalFlow) -> None:
 
 @on_sqlite
 @pytest.mark.parametrize("task", [charge, bill, exclusive])
+@pytest.mark.slow
 def test_the_former_failure_cannot_be_retried_beside_the_new_call(
     flow: LocalFlow, task: Any
 ) -> None:

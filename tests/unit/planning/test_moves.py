@@ -154,6 +154,7 @@ def test_movable_executors_decide_between_equally_full_agents():
     assert world.load("free") == {"h1": 2, "h2": 2}
 
 
+@pytest.mark.slow
 def test_a_failing_build_is_tried_less_and_less_often():
     world = crowded(1, 2)
     world.broken = {"h2"}

@@ -46,6 +46,7 @@ def test_a_complete_join_expires_with_all_its_values(
     assert json.loads(report.message.body)["input"] == json.loads(finished.given.text) == expected
 
 
+@pytest.mark.slow
 def test_a_value_that_no_report_can_hold_becomes_a_dead_letter() -> None:
     value = ExpiredValue(slot=slot("a", "x" * (MAX_SENT - 10)), field="", present=("a",))
     report, letter = timed_out(value, destination(), Join(timeout=1), "ab", NOW).outgoing

@@ -109,6 +109,7 @@ def test_rare_failures_of_the_old_version_do_not_explain_a_call_that_never_ends(
         assert decide(evidence, ["price"], running, START + 1000).action is expected
 
 
+@pytest.mark.slow
 def test_three_times_some_microseconds_is_noise() -> None:
     assert actions(Code(0, 20e-6), Code(0, 60e-6), 120) == {Action.PROMOTE: 2}
 
@@ -323,6 +324,7 @@ def test_many_sockets_share_their_evidence() -> None:
     assert actions(spread, spread, 600, seeds=3) == {Action.PROMOTE: 3}
 
 
+@pytest.mark.slow
 def test_each_processor_needs_its_own_evidence() -> None:
     decision, _ = release(traffic(1, SOUND, SOUND), 120, ("price", "mail"))
     assert decision == (Action.WAIT, "no call has ended on the new version of mail")

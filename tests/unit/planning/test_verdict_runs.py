@@ -22,6 +22,7 @@ def test_a_fault_in_every_run_withdraws(shape: str, kind: str, place: str) -> No
 
 
 @pytest.mark.parametrize(("shape", "kind"), list(product(SHAPES, (*UNREPORTED, "times out"))))
+@pytest.mark.slow
 def test_runs_that_fail_without_an_exception_withdraw(shape: str, kind: str) -> None:
     decision, _ = Release(SHAPES[shape], SOUND, Fault(1, kind), rate=5).judge(1)
     assert decision.action is Action.WITHDRAW, decision.reason

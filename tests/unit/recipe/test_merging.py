@@ -108,6 +108,7 @@ CASES = [*((f"processors: {{{text}}}", *rest) for text, *rest in REFINEMENTS), *
 
 
 @pytest.mark.parametrize(("later", "path", "expected"), CASES)
+@pytest.mark.slow
 def test_a_later_file_refines_the_earlier_one(later: str, path: str, expected: object) -> None:
     assert value_at(merge(BASE, later), path) == expected
 

@@ -233,6 +233,7 @@ def test_another_overlap_does_not_shift_the_times(floor):
 
 
 @pytest.mark.parametrize("overlap", EXCLUSIVE)
+@pytest.mark.slow
 def test_catchup_runs_execute_sequentially(floor, overlap):
     floor.schedule(every=3600, overlap=overlap, catchup=Catchup.ALL)
     floor.after(3 * 3600)
@@ -301,6 +302,7 @@ def test_a_long_backfill_is_sent_in_parts(plain):
         ("30 0,23 * * *", "2025-10-26", ["00:30+0200", "23:30+0100"]),
     ],
 )
+@pytest.mark.slow
 def test_a_backfill_of_a_day_with_a_clock_change(plain, cron, day, times):
     plain.schedule(cron=cron, timezone="Europe/Berlin")
     found = [f"{due:%Y-%m-%d %H:%M%z}" for due in plain.backfill(day, day).due]
@@ -338,6 +340,7 @@ def test_backfill_leaves_catchup_times_to_the_scheduler(floor):
         ("soon", "", "invalid time"),
     ],
 )
+@pytest.mark.slow
 def test_a_bad_range_changes_nothing(plain, start, end, message):
     plain.schedule(every=60)
     with pytest.raises(InvalidInput, match=message):
@@ -387,6 +390,7 @@ def test_a_backfill_refuses_due_times_whose_runs_are_forgotten(plain, monkeypatc
         ({"every": 86400}, 0),
     ],
 )
+@pytest.mark.slow
 def test_status_names_the_times_that_the_default_catchup_left_out(plain, fields, count):
     plain.schedule(**fields)
     plain.after(3 * 86400)

@@ -45,6 +45,7 @@ def load(tmp_path, monkeypatch):
         del sys.modules[name]
 
 
+@pytest.mark.slow
 def test_changes_with_an_open_wait_and_a_kept_event(load):
     billing = load()
     with LocalFlow() as flow:

@@ -89,6 +89,7 @@ def warnings(flow, load):
     return warnings
 
 
+@pytest.mark.slow
 def test_the_arguments_of_later_steps_and_of_handlers(docs, warnings):
     body = docs.review.s(docs.Page("a")).then(docs.store, shelf=3)
     run = body.always(docs.undo, "b1").send().id[:12]
@@ -103,6 +104,7 @@ def test_the_arguments_of_later_steps_and_of_handlers(docs, warnings):
     assert not warnings("batch: str", "batch: str | int, force: bool = False")
 
 
+@pytest.mark.slow
 def test_steps_that_have_ended_do_not_count(docs, warnings):
     (docs.read.s("a") | docs.review).send()
     assert not warnings("read(name: str)", "read(name: int)")

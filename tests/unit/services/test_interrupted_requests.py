@@ -64,6 +64,7 @@ def count_waiting(control: Control) -> dict[str, int]:
     ],
     ids=["purge", "remove", "move", "trash"],
 )
+@pytest.mark.slow
 def test_the_next_leader_repeats_no_change(
     control: Control, act: Act, expected: str, remedy: str
 ) -> None:

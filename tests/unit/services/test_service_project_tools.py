@@ -553,6 +553,7 @@ def test_further_requirements_keep_the_constraints_of_the_project(
     assert origins(control) == {"top": "1.0 public", "base": "1.0 public"}
 
 
+@pytest.mark.slow
 def test_the_scripts_of_the_project_are_programs(control: Control, project: Path) -> None:
     files = {
         "pyproject.toml": pyproject(more='[project.scripts]\nshop-count = "shop:Cli.main"'),

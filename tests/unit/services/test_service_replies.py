@@ -126,6 +126,7 @@ def test_failure_is_raised_from_the_reply(control: Control) -> None:
         calls.refuse_failed(pending.wait(control))
 
 
+@pytest.mark.slow
 def test_abandoned_waiter_is_removed(control: Control) -> None:
     requester = Requester(control)
     pending = requester.send(SOCKET, [calls.json_payload("1")])

@@ -88,6 +88,7 @@ def test_short_names_lead_back_to_their_sockets(control: Control) -> None:
         ("parallel", "", "parallel"),
     ],
 )
+@pytest.mark.slow
 def test_filter_gets_the_name_in_records(
     control: Control, given: str, network: str, socket: str
 ) -> None:

@@ -54,6 +54,7 @@ def database(tmp_path: Path) -> Iterator[Database]:
 
 
 @pytest.mark.parametrize("name", CONDITIONS)
+@pytest.mark.slow
 def test_rows_are_found_regardless_of_earlier_queries(database: Database, name: str) -> None:
     def run_queries() -> None:
         for condition in CONDITIONS[name] * 2:

@@ -221,6 +221,7 @@ def test_unmeasured_values_are_not_guessed() -> None:
 
 
 @pytest.mark.parametrize("seed", range(50))
+@pytest.mark.slow
 def test_queue_is_empty_at_the_predicted_time(seed: int) -> None:
     rng = random.Random(seed)
     depth, arrive, leave = rng.randint(20, 5000), rng.uniform(0, 50), rng.uniform(55, 200)
@@ -233,6 +234,7 @@ def test_queue_is_empty_at_the_predicted_time(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(50))
+@pytest.mark.slow
 def test_queue_is_full_at_the_predicted_time(seed: int) -> None:
     rng = random.Random(seed)
     depth, arrive, leave = rng.randint(0, 500), rng.uniform(60, 200), rng.uniform(0, 50)

@@ -286,6 +286,7 @@ def test_joins_are_reported_after_a_failure_or_a_long_wait(control: Control) -> 
         (HoldReason.APPROVAL, None),
     ],
 )
+@pytest.mark.slow
 def test_held_calls_make_a_bottleneck_unless_they_await_a_person(
     control: Control, reason: HoldReason, expected: str | None
 ) -> None:
