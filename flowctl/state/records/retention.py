@@ -182,11 +182,17 @@ def _is_in(period: Period, call: Any) -> list[Any]:
 
 def _is_in_runs_of(call: Any, network: str, period: Period | None) -> list[Any]:
     """Return the condition that a call's run has a call in a period; none without a period."""
-    if period is None:
-        return []
+    return [call.run_id.in_(_runs_of(network, period))] if period else []
+
+
+def _runs_of(network: str, period: Period) -> Any:
     old = CallRow.alias("old_call")
-    runs = old.select(old.run_id).where(*_is_in(period, old), *within(old, network=network))
-    return [call.run_id.in_(runs)]
+    return old.select(old.run_id).where(*_is_in(period, old), *within(old, network=network))
+
+
+def _finds(query: Any) -> Any:
+    """Return the condition that a query has a row; for EXISTS, Postgres may read a whole table."""
+    return Expression(query.limit(1), "IS NOT", SQL("NULL"))
 
 
 def _runs_with_dead_letters(network: str, period: Period | None) -> Any:
@@ -260,9 +266,7 @@ def _has_stored_message() -> Any:
 
 
 def _is_parked(call: Any) -> Any:
-    rows = ParkedMessageRow.select(SQL("1")).where(ParkedMessageRow.message_id == call.id)
-    # With EXISTS, Postgres may read all parked messages for each period.
-    return Expression(rows.limit(1), "IS NOT", SQL("NULL"))
+    return _finds(ParkedMessageRow.select(SQL("1")).where(ParkedMessageRow.message_id == call.id))
 
 
 def _is_in_trash(call: Any) -> Any:
@@ -293,8 +297,13 @@ def _runs_with_returning_steps(network: str, period: Period | None) -> Any:
     is_cause = fn.EXISTS(
         CanvasFailureRow.select(SQL("1")).where(CanvasFailureRow.call_id == step.id)
     )
-    in_runs = _is_in_runs_of(step, network, period)
-    return step.select(step.run_id).where(SQL(IS_UNFINISHED), *in_runs, may_return, is_cause)
+    steps = step.select(step.run_id).where(SQL(IS_UNFINISHED), may_return, is_cause)
+    if period is None:
+        return steps
+
+    # Run by run: in a join, Postgres may read all unfinished calls for each period.
+    runs = _runs_of(network, period).distinct().alias("old_run")
+    return runs.select_from(runs.c.run_id).where(_finds(steps.where(step.run_id == runs.c.run_id)))
 
 
 def _is_needed_by_run(before: datetime) -> Any:
