@@ -147,7 +147,8 @@ def test_one_command_selects_the_cluster_of_compose(tmp_path: Path) -> None:
         inside = services["scheduler"]["environment"][f"FLOWCTL_{name.upper()}"]
         (published,) = services[server]["ports"]
         address = re.sub(r"\$\{\w+:-(\d+)\}:\d+", r"\1", published)
-        assert getattr(settings, name) == inside.replace(f"@{server}/", f"@{address}/")
+        url = inside.partition("?")[0]  # it declines TLS, which no local connection needs
+        assert getattr(settings, name) == url.replace(f"@{server}/", f"@{address}/")
 
 
 def test_compose_has_the_health_check_of_the_image() -> None:

@@ -154,6 +154,8 @@ def test_a_preview_reaches_only_itself_and_leaves_nothing(
         of_shop = {f"shop{suffix} {step}": count for step, count in STEPS.items()}
         return of_shop | {f"books{suffix} entry": 2}
 
+    if cluster.settings.shared:  # the URLs in `env` have passwords, and become secrets
+        run("secret", "new-key", env=cluster.env)
     for place in ("shop:app", "books.yaml"):
         run("apply", place, "-y", env=cluster.env)
     missing = run("apply", "books.yaml", "-y", code=exit_codes.NOT_FOUND)

@@ -108,4 +108,4 @@ def crash_loop_failure(lost: Sequence[LostStart]) -> Failure | None:
 
 
 def _poison(lost: Sequence[LostStart]) -> Failure:
-    return Failure(type=POISON, message=f"{WORKER_DIED} {len(lost)} starts")
+    return Failure(type=POISON, message=f"{WORKER_DIED} {len(lost)} starts or more")
