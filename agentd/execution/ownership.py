@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from flowctl.base.system.files import open_atomically
+
 PASSAGE = 0o711
 """The mode of a folder that apps pass on the way to theirs; they cannot list it."""
 _OPEN_TO_OTHERS = 0o066
@@ -79,19 +81,20 @@ def separate_modules(top: Path) -> None:
 
 def _separate(folder: int, name: str) -> None:
     def opener(path: str, flags: int) -> int:
-        return os.open(path, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o644, dir_fd=folder)
+        return os.open(path, flags | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder)
 
     status = os.lstat(name, dir_fd=folder)
     if not stat.S_ISREG(status.st_mode) or status.st_nlink == 1:
         return
 
-    draft = f".{name}.{os.urandom(4).hex()}"
-    with open(name, "rb", opener=opener) as source, open(draft, "xb", opener=opener) as copy:
+    with (
+        open(name, "rb", opener=opener) as source,
+        open_atomically(Path(name), is_durable=False, dir_fd=folder) as copy,
+    ):
         copy.write(source.read())
         copy.flush()
         os.fchmod(copy.fileno(), status.st_mode & 0o777)
         os.utime(copy.fileno(), ns=(status.st_atime_ns, status.st_mtime_ns))
-    os.replace(draft, name, src_dir_fd=folder, dst_dir_fd=folder)
 
 
 def _change_all(top: Path, change: Callable[[Path, int], None]) -> None:

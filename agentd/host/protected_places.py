@@ -35,7 +35,8 @@ def find(settings: Settings, values: Iterable[Path], network: str, source: str) 
     of_user = [path for path in home.glob(".*") if not path.is_symlink()] if is_home else []
     hidden = {os.path.realpath(path) for path in (*_files_of(settings), *values, *of_user)}
 
-    programs = (sys.prefix, sys.base_prefix, PROGRAM.parents[2], *(_OF_ROOT if is_root() else ()))
+    programs = [sys.prefix, sys.base_prefix, str(PROGRAM.parents[2])]
+    programs += _OF_ROOT if is_root() else ()
     read_only = {_OF_KERNEL, *map(os.path.realpath, programs)}
 
     # A project with the installation of flowctl in it could else get no new files.
@@ -71,7 +72,8 @@ def _files_of(settings: Settings) -> Iterator[Path | str]:
     credentials = Path(os.environ.get("CREDENTIALS_DIRECTORY") or STORE)
     named = (*url_files.files_in(settings.state), *url_files.files_in(settings.broker))
     keys = (file.path for file in named if file.is_of_client)
-    logins = (paths.config, settings.config, STORE, credentials, f"/run/user/{own_id()}", *keys)
+    logins: list[Path | str] = [paths.config, settings.config, STORE, credentials, *keys]
+    logins.append(f"/run/user/{own_id()}")
     yield from (_with_volume(Path(path)) for path in logins if os.access(path, os.R_OK))
 
     for url in (settings.state, settings.broker):

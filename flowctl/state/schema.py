@@ -38,11 +38,11 @@ lazy from flowctl.state.db import (
     old_processes,
     postgres_commit,
     tables,
+    upgrade_retention,
     value_tables,
 )
 lazy from flowctl.state.db.copy_erasure import CopyErasure
 lazy from flowctl.state.db.transaction_ids import TransactionIds
-lazy from flowctl.state.records import upgrade_retention
 lazy from flowctl.state.requests import sent_messages
 
 _FILE = re.compile(r"(\d{4})_\w+\.sql")

@@ -74,7 +74,8 @@ def record_unparked(control: Control, before: datetime, network: str = "") -> No
         return
 
     flows = control.store.flows
-    names -= {owner.queue for owner in (*flows.sockets(network), *flows.plugs(network))}
+    names -= {socket.queue for socket in flows.sockets(network)}
+    names -= {plug.queue for plug in flows.plugs(network)}
     depths = control.broker.depth(sorted(names))
     record(control, [name for name, depth in depths.items() if depth.total])
 

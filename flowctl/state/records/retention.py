@@ -19,6 +19,7 @@ from flowctl.model.calls.messages import PURGED, REMOVED
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.tasks.derived_ids import ERA
+from flowctl.state.db import upgrade_retention
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow
 from flowctl.state.db.caught_calls import has_caught_failure
 from flowctl.state.db.database import Repository, reading, snapshot, writing
@@ -45,7 +46,6 @@ from flowctl.state.db.traffic_tables import (
 )
 from flowctl.state.db.unsettled_calls import has_error_plug, is_unsettled
 from flowctl.state.networks.journal import expired_changes
-from flowctl.state.records import upgrade_retention
 lazy from flowctl.state.db import catalogue, table_life
 lazy from flowctl.state.networks import name_changes
 
