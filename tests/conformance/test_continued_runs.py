@@ -373,7 +373,7 @@ def test_an_agent_settles_the_failures_of_a_separate_run(
 
             def settle() -> None:
                 (former,) = separate_runs._sent_by(database, handle.id)
-                redone_failures.settle_replays(database, {former.id: CallId(new_id())})
+                redone_failures.record_replays(database, {former.id: CallId(new_id())})
 
             database.run(settle, Mode.WRITE)
 

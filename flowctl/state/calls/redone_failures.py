@@ -45,7 +45,7 @@ class Redone(NamedTuple):
     """Whether a gather, a join or a running composition still waits for its retry."""
 
 
-def settle_replays(database: Database, successors: Mapping[CallId, CallId]) -> None:
+def record_replays(database: Database, successors: Mapping[CallId, CallId]) -> None:
     """Record the replays of calls, and settle the failures that these do again."""
     redone = find(database, successors)
     _free_places(database, redone)

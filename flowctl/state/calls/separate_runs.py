@@ -67,7 +67,7 @@ def record(database: Database, senders: Sequence[Finished]) -> None:
 
     for run_id in inherited_events.replaced_by(database, by_run):
         if successors := dict(_pairs(database, run_id, by_run[run_id])):
-            redone_failures.settle_replays(database, successors)
+            redone_failures.record_replays(database, successors)
 
 
 def _pairs(

@@ -72,7 +72,7 @@ class Successors(Repository):
     def _record_replays(self, replays: Sequence[Call | Message]) -> set[CallId]:
         """Settle the replayed calls; return the replays that take over the keys of failed ones."""
         successors = {CallId(new.replays): new.id for new in replays}
-        redone_failures.settle_replays(self.database, successors)
+        redone_failures.record_replays(self.database, successors)
 
         failed = defaultdict[str, list[Call]](list)
         for call in Calls(self.database).ended_calls(list(successors)):
