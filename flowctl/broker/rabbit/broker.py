@@ -34,7 +34,6 @@ from flowctl.broker.rabbit.majority import MajorityWatch
 from flowctl.broker.rabbit.ordered_queues import OrderedQueues
 from flowctl.broker.rabbit.publish import PendingMessage, Publisher, encode_messages
 from flowctl.broker.rabbit.read import forward_properties, readable_message
-from flowctl.broker.rabbit.received import take_received
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, ReplySender
 from flowctl.broker.rabbit.topology import Topology, adopt, declare
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, QueueMismatch
@@ -45,6 +44,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, new_id
 lazy from flowctl.broker.rabbit import admin, export, probe, search
 lazy from flowctl.broker.rabbit.consume import RabbitSubscription
+lazy from flowctl.broker.rabbit.received import take_received
 
 ANSWER = 15.0
 """Timeout of an administrative request in seconds."""
