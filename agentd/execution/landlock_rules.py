@@ -11,6 +11,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from flowctl.base.system import procfs
 lazy from agentd.runtime.confinement import ALL, LIST, READ
 
 Rule = tuple[str, int]
@@ -35,8 +36,8 @@ class Protected(Struct, frozen=True, kw_only=True):
     def holds(self, path: Path) -> str:
         """Return a protected place that a mount of a folder would show; else an empty text."""
         resolved = path.resolve()
-        if resolved.is_relative_to("/proc"):  # the variables and the files of other processes
-            return "/proc"
+        if resolved.is_relative_to(procfs.SELF.parent):  # variables and files of other processes
+            return str(procfs.SELF.parent)
         return next((place for place in self.hidden if Path(place).is_relative_to(resolved)), "")
 
     def rules(self, own: Iterable[str], source: str, interpreter: str) -> list[Rule]:

@@ -78,7 +78,7 @@ def guarded(user: str, password: str) -> Composition[int]:
 
 
 @app.task(context=True)
-def tell(context: Context) -> list[str]:
+def disclose(context: Context) -> list[str]:
     context.emit("data", {"key": os.environ["BANK"]})
     context.emit("log", f"key {os.environ['BANK']}")
     return [f"is {os.environ['BANK']}", "open"]

@@ -131,17 +131,17 @@ def test_a_replay_takes_no_stand_in_for_the_secret(cluster, project):
 
 def test_people_see_no_secret_in_a_value_that_programs_get_whole(cluster, project):
     secret = PLANTED["stored"]
-    told = cluster.flowctl("-q", "send", "vault/tasks.tell").strip()
-    assert cluster.flowctl("result", told) == f'["is {secret}","open"]\n'
-    document = cluster.json("show", "call", told)
+    disclosed = cluster.flowctl("-q", "send", "vault/tasks.disclose").strip()
+    assert cluster.flowctl("result", disclosed) == f'["is {secret}","open"]\n'
+    document = cluster.json("show", "call", disclosed)
     assert (document["result"][0], document["progress"]) == (f"is {secret}", {"key": secret})
 
     cluster.flowctl("pause", "vault/idle.remember")
     waiting = cluster.flowctl("-q", "send", "vault/idle.remember", json.dumps(secret)).strip()
     commands = [
-        ("show", "call", told),
-        ("events", "call", told),
-        ("ls", "calls", "--task", "tell", "--columns", "id,result"),
+        ("show", "call", disclosed),
+        ("events", "call", disclosed),
+        ("ls", "calls", "--task", "disclose", "--columns", "id,result"),
         ("show", "call", waiting),
         ("queue", "peek", "vault.idle.remember"),
     ]
@@ -151,7 +151,7 @@ def test_people_see_no_secret_in_a_value_that_programs_get_whole(cluster, projec
 
     cluster.flowctl("resume", "vault/idle.remember")
     cluster.flowctl("result", waiting)
-    cluster.flowctl("delete", "call", told, "-y")  # its JSON has the secret, for programs
+    cluster.flowctl("delete", "call", disclosed, "-y")  # its JSON has the secret, for programs
 
 
 def test_a_copy_reads_only_its_own_env_file(cluster, project):

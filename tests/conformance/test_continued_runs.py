@@ -371,11 +371,11 @@ def test_an_agent_settles_the_failures_of_a_separate_run(
         with team.store("repairing_agent") as store:
             database = store._database
 
-            def settle() -> None:
+            def record() -> None:
                 (former,) = separate_runs._sent_by(database, handle.id)
                 redone_failures.record_replays(database, {former.id: CallId(new_id())})
 
-            database.run(settle, Mode.WRITE)
+            database.run(record, Mode.WRITE)
 
         assert (errors(local), letters(local)) == ([], set())
         local.failures()

@@ -16,7 +16,7 @@ from flowctl.services.editing import drafts
 from flowctl.services.networks import recipes, renaming, undo
 from flowctl.services.queues import queues
 from flowctl.state.store import Store
-from tests.support.stores import apply, outgoing, processor
+from tests.support.stores import apply, enqueue, outgoing, processor
 
 
 def user(name: str, network: str) -> ProcessorSpec:
@@ -176,7 +176,7 @@ def test_draft_renames_an_embedded_network_processor(control: Control) -> None:
         return [row.name for row in queues.rows_of(control, "shop")]
 
     queues.ensure(control, names())
-    control.broker.publish([outgoing(name, name) for name in names()])
+    enqueue(control, [outgoing(name, name) for name in names()])
     before, plugs = control.store.flows.spec("shop"), joined_queues(control)
     draft = drafted.begin(*recipes.present(control, "shop"))
     for old, new in (("stats", "figures"), ("ask", "order")):

@@ -10,6 +10,7 @@ from tests.support.pages import DOCS, GENERATED, ROOT, name
 
 VARIABLE = re.compile(r"\bFLOWCTL_[A-Z][A-Z_]*[A-Z]\b")
 ELSEWHERE = {
+    "FLOWCTL_ALLOWED_USERS": "docs/reference/isolation.md",
     "FLOWCTL_ANSWERS": "docs/recipes/functions.md",
     "FLOWCTL_ENVIRONMENT": "docs/reference/environments.md",
     "FLOWCTL_FAILPOINT": "tests/README.md",

@@ -7,13 +7,14 @@ import msgspec
 from msgspec import structs
 
 from flowctl.base import decoding
+from flowctl.base.distributions import require_cluster
 from flowctl.base.text.marked_secrets import KnownSecrets
 from flowctl.base.text.secret_variables import secret_parts
 from flowctl.errors import FlowError
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import with_marked_secrets
 from flowctl.services.control import Control
-from flowctl.services.secret_keys import PrivateKeys
+lazy from flowctl.services.secret_keys import PrivateKeys
 
 
 def marked_in(control: Control, network: str, messages: Sequence[Message]) -> list[Message]:
@@ -30,10 +31,15 @@ def _values(control: Control, network: str) -> Iterator[str]:
         if not control.settings.secret_keys.exists():
             return
 
-        keys = PrivateKeys(control.settings.secret_keys)
+        keys = _private_keys(control)
         for secret in control.store.secrets.list_secrets(network):
             with suppress(FlowError):
                 yield from _parts(keys.decrypt(secret))
+
+
+def _private_keys(control: Control) -> PrivateKeys:
+    require_cluster("Reading secrets")  # the client alone cannot decrypt
+    return PrivateKeys(control.settings.secret_keys)
 
 
 def _parts(value: str) -> Iterator[str]:

@@ -46,7 +46,7 @@ from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.requests.sent_messages import LEASE
 lazy from flowctl.base.text import texts
 lazy from flowctl.features.backup.services import task_files
-lazy from flowctl.services.queues import backlog, parking, queues
+lazy from flowctl.services.queues import backlog, parking, queues, storages
 lazy from flowctl.services.values import collection
 lazy from flowctl.state.db import catalogue
 
@@ -348,7 +348,7 @@ def _replaced_queues(control: Control) -> dict[QueueName, int]:
     except SchemaMismatch:  # its dead letters and its trash are still at the broker
         trash = [purge.queue for purge in control.store.journal.trash()]
         names = [*(row.name for row in queues.rows_of(control)), *trash, *control.broker.queues()]
-        depths = control.broker.depth(names)
+        depths = storages.BrokerMessages(control).depths(names)
 
     return {name: depths[name].total if name in depths else 0 for name in names}
 

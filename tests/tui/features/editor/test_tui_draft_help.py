@@ -204,7 +204,7 @@ def test_a_message_for_a_join_names_its_arguments(home: Home) -> None:
 def test_failures_are_one_key_away(home: Home, key: str) -> None:
     socket = "shop.parse.do.dead"
     queues.ensure(home.control, [socket])
-    home.control.broker.publish([stores.outgoing("a", socket, origin="")])
+    stores.enqueue(home.control, [stores.outgoing("a", socket, origin="")])
 
     async def play(shown: Screen) -> None:
         await shown.press(key)
