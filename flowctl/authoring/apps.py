@@ -162,7 +162,21 @@ def _socket_entry(app: App, task: Task[..., Any]) -> DecoratedFunction:
         )
     _check_task(task, lambda: task.signature)
     edges = tuple(getattr(task, PLUGS, ()))
-    return DecoratedFunction(task.name, _function_name(app, task), task, task.recipe_keys, edges)
+    keys = task.recipe_keys
+    if "after" in keys:
+        keys = {**keys, "after": _upstream_names(app, keys["after"])}
+    return DecoratedFunction(task.name, _function_name(app, task), task, keys, edges)
+
+
+def _upstream_names(app: App, after: object) -> list[object]:
+    """Return the value of `after` as in a recipe, which reports what is neither task nor name."""
+
+    def name_of(task: object) -> object:
+        if not isinstance(task, Task):
+            return task
+        return task.socket if task.app.name == app.name else f"{task.app.name}/{task.socket}"
+
+    return [name_of(task) for task in (after if isinstance(after, list | tuple) else [after])]
 
 
 def _function_name(app: App, task: Task[..., Any]) -> str:

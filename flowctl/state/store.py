@@ -71,6 +71,8 @@ lazy from flowctl.state.db.database import Database
 lazy from flowctl.state.db.environments import Environments
 lazy from flowctl.state.db.network_scope import ScopedDatabase
 lazy from flowctl.state.disk_space import DiskSpace
+lazy from flowctl.state.fleet.backfills import Backfills
+lazy from flowctl.state.fleet.due_records import DueRecords
 lazy from flowctl.state.fleet.fleet import Fleets
 lazy from flowctl.state.fleet.hosts import Hosts
 lazy from flowctl.state.fleet.schedulers import Schedulers
@@ -306,6 +308,10 @@ class Store:
     """Declared and run-time schedules."""
     scheduling = _repository(lambda: Scheduling)
     """Lease of the leader, fired schedules, samples."""
+    due_records = _repository(lambda: DueRecords)
+    """The outcome of each due time or period."""
+    backfills = _repository(lambda: Backfills)
+    """Requests to run past due times."""
     journal = _repository(lambda: Journal)
     """Changes by users."""
     alerts = _repository(lambda: Alerts)

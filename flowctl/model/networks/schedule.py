@@ -25,8 +25,17 @@ class Overlap(StrEnum):
     QUEUE_ONE = "queue-one"  # the latest runs afterwards
 
 
+class PeriodSize(StrEnum):
+    """The length of the periods of a task."""
+
+    HOUR = "hour"
+    DAY = "day"
+    WEEK = "week"
+    MONTH = "month"
+
+
 class Schedule(Struct, frozen=True, kw_only=True):
-    """Times at which a socket is called. Exactly one of cron, every and at is set."""
+    """Times at which a socket is called: one of cron, every and at, or the ends of its periods."""
 
     cron: Annotated[
         str,
@@ -35,11 +44,28 @@ class Schedule(Struct, frozen=True, kw_only=True):
     every: Annotated[float, RecipeKey("Call the socket at this interval.", "span")] = 0.0
     at: Annotated[str, RecipeKey("Call the socket once, at this time.", "moment")] = ""
     """ISO time with an offset."""
+    period: Annotated[
+        PeriodSize | None,
+        RecipeKey(
+            "Pass the last complete hour, day, week or month as the first argument, and run each "
+            "once. Without cron, it is due when it ends."
+        ),
+    ] = None
+    after: Annotated[
+        tuple[str, ...],
+        RecipeKey("Tasks whose periods must be good before a period starts.", "some_text"),
+    ] = ()
+    ready_by: Annotated[
+        str, RecipeKey("Raise an alert if a period is not good by this time.", "some_text")
+    ] = ""
     payload: Annotated[str, RecipeKey("Input of scheduled calls.", "json")] = "null"
-    timezone: Annotated[str, RecipeKey("Time zone of the cron expression.", "some_text")] = "UTC"
+    timezone: Annotated[str, RecipeKey("Time zone of cron and period.", "some_text")] = "UTC"
     catchup: Annotated[
         Catchup,
-        RecipeKey("Missed runs to catch up on: none (skip), the latest (once) or all."),
+        RecipeKey(
+            "Missed runs to catch up on: none (skip), the latest (once) or all.",
+            default="once; all with period",
+        ),
     ] = Catchup.ONCE
     overlap: Annotated[
         Overlap,
@@ -49,16 +75,28 @@ class Schedule(Struct, frozen=True, kw_only=True):
     """Runs that are missed during a pause are not caught up on."""
 
     def has_times_of(self, other: Schedule | None) -> bool:
-        """Return whether both have the same times; payload and overlap may differ."""
+        """Return whether both have the same times; what happens at these may differ."""
         if other is None:
             return False
-        return structs.replace(self, payload=other.payload, overlap=other.overlap) == other
+        others = {name: getattr(other, name) for name in _NOT_TIMES}
+        return structs.replace(self, **others) == other
+
+
+_NOT_TIMES = ("payload", "overlap", "after", "ready_by")
+
+
+def default_catchup(period: PeriodSize | None) -> Catchup:
+    """Return the `catchup` of a schedule that states none."""
+    return Catchup.ALL if period else Catchup.ONCE
 
 
 def schedule_text(schedule: Schedule | None) -> str:
     """Return a schedule in one line; empty without a schedule."""
     if schedule is None:
         return ""
+    if schedule.period:
+        cron = f", cron {schedule.cron}" if schedule.cron else ""
+        return f"each {schedule.period}{cron} {schedule.timezone}"
     if schedule.cron:
         return f"cron {schedule.cron} {schedule.timezone}"
     return f"every {duration(schedule.every)}" if schedule.every else f"at {schedule.at}"

@@ -132,6 +132,11 @@ class TaskOptions(TypedDict, total=False):
     cron: str
     every: str | float | timedelta
     at: str | datetime
+    period: Literal["hour", "day", "week", "month"]
+    """The first parameter gets the last complete period: a `date`, or for hours a `datetime`."""
+    after: Step | Sequence[Step]
+    """The tasks whose periods must be good before a period starts."""
+    ready_by: str
     payload: Json
     timezone: str
     catchup: Literal["skip", "once", "all"]

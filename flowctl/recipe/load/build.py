@@ -33,7 +33,7 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.limits import Scale
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.nodes import SOURCELESS, ProcessorType
-from flowctl.model.networks.schedule import Schedule
+from flowctl.model.networks.schedule import Schedule, default_catchup
 from flowctl.model.networks.secret import SHELL_SECRET, EnvFile
 from flowctl.portable.celery.command_lines import problem_of
 from flowctl.recipe.load import canvases
@@ -49,7 +49,10 @@ lazy from flowctl.recipe.syntax import requirements
 
 Values = Mapping[str, Any]
 TIMES = ("cron", "every", "at")
+"""The keys for the times of a schedule; they exclude each other."""
+SCHEDULING = (*TIMES, "period")
 """The keys that give a socket a schedule."""
+_OF_PERIODS = ("after", "ready_by")
 
 
 @dataclass(frozen=True, slots=True)
@@ -352,13 +355,17 @@ def _socket(processor: ProcessorSpec, name: str, values: Values, notes: Notes) -
 
 
 def _schedule(path: str, values: Values, notes: Notes) -> Schedule | None:
-    if any(key in values for key in TIMES):
-        return construct(Schedule, values)
-    is_bad = any(notes.has(f"{path}.{key}") for key in TIMES)
+    if any(key in values for key in SCHEDULING):
+        schedule = construct(Schedule, values)
+        if "catchup" in values:
+            return schedule
+        return structs.replace(schedule, catchup=default_catchup(schedule.period))
+    is_bad = any(notes.has(f"{path}.{key}") for key in SCHEDULING)
     for key in keys(Schedule):
         if key.name in values and not is_bad:
             message = f'"{key.name}" requires a schedule'
-            notes.add(f"{path}.{key.name}", message, "add one of cron, every, at")
+            remedy = "add period" if key.name in _OF_PERIODS else "add one of cron, every, at"
+            notes.add(f"{path}.{key.name}", message, remedy)
     return None
 
 

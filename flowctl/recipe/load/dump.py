@@ -35,6 +35,7 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.limits import Canary, Rate, RateScope, Retry, Scale
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.nodes import Inline, InlineKind
+from flowctl.model.networks.schedule import Schedule, default_catchup
 from flowctl.model.networks.secret import EnvFile
 from flowctl.model.networks.source import AUTO
 from flowctl.model.networks.waits import Delay
@@ -312,7 +313,7 @@ def _celery_value(text: str) -> str | list[str]:
 def _socket_value(spec: SocketSpec, *, is_join: bool) -> Any:
     values = {
         **(_keys_of_join(spec) if is_join else _keys_of(spec)),
-        **(_keys_of(spec.schedule) if spec.schedule else {}),
+        **(_keys_of_schedule(spec.schedule) if spec.schedule else {}),
         **_schema_keys(spec),
         **(_inline_keys(spec.inline) if spec.inline else {}),
     }
@@ -320,6 +321,10 @@ def _socket_value(spec: SocketSpec, *, is_join: bool) -> Any:
     if is_short:
         return spec.task or _OneLineMap()
     return _OneLineMap(_in_order(SOCKET_KEYS, values))
+
+
+def _keys_of_schedule(schedule: Schedule) -> dict[str, Any]:
+    return _keys_of(schedule, catchup=default_catchup(schedule.period))
 
 
 def _keys_of_join(spec: SocketSpec) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.schedule import Schedule
-from flowctl.recipe.load.build import TIMES, Values, plug_within
+from flowctl.recipe.load.build import SCHEDULING, TIMES, Values, plug_within
 from flowctl.recipe.load.inheritance import INHERITED, Inheritance, KeyPath, entry_name
 from flowctl.recipe.load.read import read
 from flowctl.recipe.syntax import scalars
@@ -161,7 +161,7 @@ class Merger:
         is_inherited = path[0] == "processors" and any(key in INHERITED for key in path[2:3])
         if is_inherited and self.inheritance.first_file(path[2:]) not in (None, self._number):
             is_done = True
-        if is_inherited or (not is_object and (is_done or path[-1] in TIMES)):
+        if is_inherited or (not is_object and (is_done or path[-1] in SCHEDULING)):
             self.inheritance.dropped[path] = self._number
 
         if path[0] == "processors" and path[1:] and (is_object or not is_done):
@@ -306,8 +306,8 @@ def _displaced(before: Collection[str], after: Mapping[str, Sequence[KeyValue]])
     """Return the keys that later ones make obsolete; a removed key has no entries in `after`."""
     written = {name for name, entries in after.items() if entries}
     displaced = {name for group in _ALTERNATIVES if group & written for name in group}
-    times = {name for name in TIMES if name in before}
-    if times and times <= after.keys() and written.isdisjoint(TIMES):
+    times = {name for name in SCHEDULING if name in before}
+    if times and times <= after.keys() and written.isdisjoint(SCHEDULING):
         displaced |= {key.name for key in keys(Schedule)}
     return displaced - after.keys()
 

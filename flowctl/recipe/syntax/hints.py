@@ -73,7 +73,7 @@ _WORDS = {
     "a socket": {
         **_POLICIES,
         "task": "function func python_callable callable handler method target",
-        "every": "interval period schedule_interval repeat frequency on_unit_active_sec",
+        "every": "interval schedule_interval repeat frequency on_unit_active_sec",
         "cron": "schedule crontab cron_expression on_calendar",
         "at": "eta start_date run_at date when start_at",
         "payload": "args kwargs arguments_json data input op_kwargs op_args body value params",

@@ -1441,6 +1441,7 @@ FIRE = Declaration(
     table=traffic_tables.FireRow,
     network=InFullName("socket"),
     names={"socket": Name.FULL_SOCKET},
+    payloads=Payloads(("result", "reason")),
     rights=Rights(
         writes={
             "send": "DELETE",
@@ -1465,6 +1466,25 @@ FIRE = Declaration(
     deletion=Deletion.PURGED,
     retention=ByCode("fleet/scheduling.py", "The last due times of each socket are kept."),
     backup=Backup.RESTORED,
+)
+
+BACKFILL = Declaration(
+    table=traffic_tables.BackfillRow,
+    network=InFullName("socket"),
+    names={"socket": Name.FULL_SOCKET},
+    rights=Rights(
+        writes={
+            "operate": _ALL,
+            "develop": "UPDATE (socket), DELETE",
+            "administer": "DELETE",
+            "scheduler": _ALL,
+        },
+    ),
+    renaming=ByCode("networks/name_changes.py", "The backfills of two sockets are never merged."),
+    deletion=Deletion.PURGED,
+    retention=_HAS_NO_AGE,
+    backup=Backup.RESTORED,
+    page=10,
 )
 
 

@@ -19,6 +19,7 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.tag_requests import TagAction
 from flowctl.model.cluster.alerts import Alerting
 from flowctl.model.cluster.charts import Traffic
+from flowctl.model.cluster.due_records import StepOutcome, UpstreamRun
 from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.journal import Difference, Shift
 from flowctl.model.cluster.requests import RequestKind
@@ -492,10 +493,13 @@ class ScheduleRow(Table):
     handled_until = TimeColumn()
     check_at = TimeColumn(null=True)
     is_held = BooleanField()
+    period = TextField()
+    after_tasks = TextField()
+    ready_by = TextField()
 
 
 class FireRow(Table):
-    """Handled due times of schedules; `call_id` is empty if one was skipped, or waits."""
+    """The due times of schedules, with their outcomes; see `fleet/due_records.py`."""
 
     socket = TextField()
     due_at = TimeColumn()
@@ -504,9 +508,35 @@ class FireRow(Table):
     waiting_since = TimeColumn(null=True)
     backfill = BooleanField()
     schedule_id = TextField(null=True)
+    outcome = TextField()
+    reason = TextColumn()
+    period = TextField()
+    backfill_id = TextField()
+    ended_at = TimeColumn(null=True)
+    version = BigIntegerField()
+    result = BytesColumn(null=True)
+    result_type = TextField()
+    steps = JsonColumn(tuple[StepOutcome, ...])
+    upstream = JsonColumn(tuple[UpstreamRun, ...])
 
     class Meta:
         primary_key = CompositeKey("socket", "due_at")
+
+
+class BackfillRow(Table):
+    """Requests to run past due times; see `fleet/backfills.py`."""
+
+    id = TextField(primary_key=True)
+    socket = TextField()
+    times = JsonColumn(list[int])
+    total = BigIntegerField()
+    released = BigIntegerField()
+    at_once = BigIntegerField()
+    paused = BooleanField()
+    again = BooleanField()
+    from_step = TextField()
+    requested_at = TimeColumn()
+    resumed_at = TimeColumn()
 
 
 class SampleRow(Table):

@@ -50,6 +50,7 @@ from flowctl.state.db.rows import count, delete, insert, load, record, select, u
 from flowctl.state.db.tables import NameChangeRow, NetworkRow, PlugRow, SocketRow
 from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
+    BackfillRow,
     CallRow,
     FireRow,
     HeldCallRow,
@@ -109,7 +110,8 @@ def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool =
         forget_former_values(database, new)
         _delete_replaced_schedules(database, old, new)
         delete(database, FireRow, is_covered(FireRow.socket, new))
-        for table in (ScheduleRow, FireRow):
+        delete(database, BackfillRow, is_covered(BackfillRow.socket, new))
+        for table in (ScheduleRow, FireRow, BackfillRow):
             rename_in(database, table.socket, old, new)
 
     _rename_waiting(database, old, new, is_network=network != former_network)

@@ -11,7 +11,7 @@ from peewee import SQL, fn
 from flowctl.model.addresses import prefix_end, queue_prefix
 from flowctl.model.calls.tag_spellings import findable, spellings
 from flowctl.model.ids import new_id
-from flowctl.model.networks.schedule import Schedule
+from flowctl.model.networks.schedule import PeriodSize, Schedule
 from flowctl.model.networks.stored_schedules import (
     ScheduleFilter,
     StoredSchedule,
@@ -25,6 +25,7 @@ BY_NAME = (Row.socket, Row.key)
 _FIELDS = (
     *(Row.id, Row.socket, Row.key, Row.tags, Row.timed_at, Row.handled_until, Row.check_at),
     *(Row.cron, Row.every, Row.once_at, Row.timezone, Row.catchup, Row.overlap, Row.paused),
+    *(Row.period, Row.after_tasks, Row.ready_by),
 )
 HAS_KEY = SQL("key <> ''")
 """SQLite uses a partial index only if the query repeats its condition."""
@@ -79,12 +80,17 @@ def insert_schedule(database: Database, stored: StoredSchedule) -> None:
 
 def _stored(row: Sequence[Any]) -> StoredSchedule:
     id_, socket, key, tags, timed_at, handled_until, check_at, *definition = row
-    cron, every, at, timezone, catchup, overlap, paused, *payload = definition
+    cron, every, at, timezone, catchup, overlap, paused, period, after, ready_by, *payload = (
+        definition
+    )
 
     schedule = Schedule(
         cron=cron,
         every=every,
         at=at,
+        period=PeriodSize(period) if period and not key else None,  # senders write keyed rows
+        after=tuple(after.splitlines()),
+        ready_by=ready_by,
         timezone=timezone,
         catchup=catchup,
         overlap=overlap,
@@ -112,6 +118,9 @@ def definition_of(stored: StoredSchedule) -> dict[str, Any]:
     tags = "\n".join(("", *(f"{name}={findable(value)}" for name, _, value in pairs), ""))
     return {name: getattr(schedule, name) for name in names} | {
         "once_at": schedule.at,
+        "period": schedule.period or "",
+        "after_tasks": "\n".join(schedule.after),
+        "ready_by": schedule.ready_by,
         "tags": tags,
     }
 
