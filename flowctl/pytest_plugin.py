@@ -4,11 +4,13 @@ pytest loads it in every project whose environment has flowctl, so it imports al
 has no lazy imports: pytest reads each name of a plugin, which would resolve them.
 """
 
+import sys
 import threading
 import traceback
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial
+from importlib.machinery import ModuleSpec, PathFinder
 from types import TracebackType
 from typing import Any, NoReturn
 
@@ -25,6 +27,23 @@ _refused_in_threads: list[str] = []
 """Messages about sends of the running test whose exception does not reach pytest."""
 _UNMARKED: pytest.StashKey[set[str]] = pytest.StashKey()
 """The IDs of the tests in which a `Flow` used a cluster, although they lack the marker."""
+
+
+class _OwnModules:
+    """Finds the modules of flowctl ahead of the import hook of pytest.
+
+    That hook rewrites the assertions in all packages of a distribution with a plugin. This would
+    compile some hundred modules in the first run of each environment, such as each job of CI.
+    """
+
+    @staticmethod
+    def find_spec(name: str, path: Sequence[str] | None, target: Any = None) -> ModuleSpec | None:
+        """Return the spec of a module with the ordinary loader; None for other packages."""
+        is_own = name.partition(".")[0] in ("flowctl", "agentd", "schedulerd")
+        return PathFinder.find_spec(name, path, target) if is_own else None
+
+
+sys.meta_path.insert(0, _OwnModules)
 
 
 def _refuse(message: str) -> NoReturn:

@@ -29,6 +29,25 @@ def test_values(local_flow):
 """
 
 
+LOADERS = """
+import sys
+
+def test_loaders(local_flow):
+    modules = [sys.modules[name] for name in ("flowctl.client.local_flow", __name__)]
+    loaders = [type(module.__loader__).__name__ for module in modules]
+    assert loaders == ["SourceFileLoader", "AssertionRewritingHook"]
+"""
+
+
+@pytest.mark.slow
+def test_pytest_rewrites_the_tests_but_not_flowctl(tmp_path):
+    (tmp_path / "test_loaders.py").write_text(LOADERS)
+    ended = subprocess.run(
+        [sys.executable, "-m", "pytest"], cwd=tmp_path, capture_output=True, text=True, check=False
+    )
+    assert ended.returncode == 0, ended.stdout
+
+
 @pytest.mark.slow
 def test_only_a_test_that_assumes_an_order_fails(tmp_path):
     (tmp_path / "n.yaml").write_text(RECIPE)
