@@ -34,6 +34,8 @@ def without_sequences(text: str) -> str:
     # Most text has none, and the search for a character is much faster than the expression.
     if "\x1b" in text:
         text = _ESCAPE.sub("", text)
+    if text.isascii():
+        return text
     return _EIGHT_BITS.sub("", text) if any(map(text.__contains__, _C1)) else text
 
 

@@ -4,21 +4,22 @@ Daemons write one line of JSON for each record. Other lines (a crash, a stray pr
 the previous record, so that tracebacks stay together.
 """
 
-import heapq
 import json
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from itertools import chain
 from operator import attrgetter
 from pathlib import Path
 from typing import IO
 from urllib.parse import unquote
 
-from msgspec import Struct
+from msgspec import DecodeError, Struct
 from msgspec.structs import replace
 
+from flowctl.base.decoding import json_decoder
 from flowctl.base.system.polling import poll
 from flowctl.base.text.approval_links import hide_links
 from flowctl.base.text.environments import covers
@@ -69,6 +70,21 @@ class Line(Struct, frozen=True, kw_only=True):
     """Those of its call, as `order=4711 shop=ch`; `records/tagged_lines.py` adds them."""
 
 
+class _Printed(Struct, gc=False):
+    """The record of a line that a function has printed or logged, as most lines of a log are."""
+
+    at: str
+    level: str
+    message: str
+    stream: str
+    socket: str = ""
+    call: str = ""
+    run: str = ""
+
+
+_decode_printed = json_decoder(_Printed).decode
+
+
 def in_order(lines: Iterable[Line]) -> list[Line]:
     """Return lines by time; those of one moment stay in the order in which they were written."""
     return sorted(lines, key=_AT)
@@ -116,8 +132,10 @@ def read(
     folder = control.settings.paths.logs
     names = log_filter.names
     logs = [file for file in files(folder, log_filter) if _may_mention(source_of(file), names)]
-    tails = {file: _tail(file) for file in logs}
-    printed, unread_before = _printed_lines(control, log_filter, MOST_CALLS)
+    pattern = matcher(log_filter).pattern
+    needs_all = not (limit or log_filter.since)
+    tails = {file: _whole(file, pattern) if needs_all else _tail(file, pattern) for file in logs}
+    printed, unread_before = _calls_with_output(control, log_filter, MOST_CALLS)
 
     def merged() -> list[Line]:
         streams = [*(_lines_about(lines, names) for lines in tails.values()), list(others)]
@@ -129,11 +147,10 @@ def read(
     too_short = [
         file
         for file, tail in tails.items()
-        if has_earlier_lines(file, MOST_BYTES) and not (tail and tail[0].at < begin)
+        if has_earlier_lines(file, MOST_BYTES) and not (needs_all or (tail and tail[0].at < begin))
     ]
     if too_short:
-        for file in too_short:
-            tails[file] = _tail(_rotated(file), is_whole=True) + _tail(file, is_whole=True)
+        tails |= {file: _whole(file, pattern) for file in too_short}
         lines = merged()
 
     if 0 < limit < len(lines):
@@ -145,15 +162,14 @@ def read(
 
 
 def _merge(
-    control: Control, log_filter: Filter, streams: list[list[Line]], printed: Sequence[Line]
+    control: Control, log_filter: Filter, streams: list[list[Line]], printed: Sequence[Call]
 ) -> list[Line]:
     """Return the matching lines by time, with the recorded output of the calls that logged none."""
     matches = matcher(log_filter)
     streams = of_tagged_runs(control, log_filter, streams)
     logged_calls = {line.call_id for lines in streams for line in lines}
-    streams.append([line for line in printed if line.call_id not in logged_calls])
-    streams = [[line for line in lines if matches(line)] for lines in streams]
-    return list(heapq.merge(*map(in_order, streams), key=_AT))
+    streams.append(_outputs(printed, logged_calls))
+    return in_order(filter(matches, chain.from_iterable(streams)))
 
 
 def has_earlier_lines(file: Path, size: int) -> bool:
@@ -253,13 +269,13 @@ def follow(
 
     for _ in poll(_PAUSE):
         # Read before the files, which then have the lines of these calls, if they were logged.
-        printed = _printed_lines(control, replace(log_filter, since=since), _FOLLOWED_CALLS)[0]
+        printed = _calls_with_output(control, replace(log_filter, since=since), _FOLLOWED_CALLS)[0]
         log_files = files(folder, log_filter)
         fresh = [line for file in log_files for line in _read_new_lines(file, offsets, log_filter)]
         fresh = tagged.take(control, [*fresh, *others()])
 
         shown_calls.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
-        fresh += [line for line in printed if line.call_id not in shown_calls]
+        fresh += _outputs(printed, shown_calls)
         shown_calls.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
 
         if batch := in_order(line for line in fresh if matches(line)):
@@ -295,7 +311,11 @@ def source_of(file: Path) -> str:
     return unquote(file.name.removesuffix(".1").removesuffix(".log"))
 
 
-def _tail(file: Path, *, is_whole: bool = False) -> list[Line]:
+def _whole(file: Path, pattern: re.Pattern[str] | None) -> list[Line]:
+    return _tail(_rotated(file), pattern, is_whole=True) + _tail(file, pattern, is_whole=True)
+
+
+def _tail(file: Path, pattern: re.Pattern[str] | None, *, is_whole: bool = False) -> list[Line]:
     try:
         with file.open("rb") as stream:
             size = stream.seek(0, 2)
@@ -304,7 +324,7 @@ def _tail(file: Path, *, is_whole: bool = False) -> list[Line]:
             changed = _modification_time(stream)
     except OSError:
         return []
-    return parse(source_of(file), text, _first_moment(text) or changed)
+    return parse(source_of(file), text, _first_moment(text) or changed, pattern)
 
 
 def _modification_time(stream: IO[bytes]) -> datetime:
@@ -312,7 +332,7 @@ def _modification_time(stream: IO[bytes]) -> datetime:
 
 
 def _first_moment(text: str) -> datetime | None:
-    records = (record for raw in text.splitlines() if (record := _record(raw)))
+    records = (record for raw in re.finditer(r"(?m)^\{.*", text) if (record := _record(raw[0])))
     first = next(records, None)
     return _moment(first.get("at"), _EARLIEST) if first else None
 
@@ -340,46 +360,79 @@ def _read_new_lines(file: Path, offsets: dict[Path, int], log_filter: Filter) ->
     return _lines_about(lines, log_filter.names)
 
 
-def parse(source: str, text: str, at: datetime = _EARLIEST) -> list[Line]:
-    """Return the lines of a log with their times; `at` is that of lines before the first record."""
+def parse(
+    source: str, text: str, at: datetime = _EARLIEST, pattern: re.Pattern[str] | None = None
+) -> list[Line]:
+    """Return the lines of a log with their times; `at` is that of lines before the first record.
+
+    With a `pattern`, most lines that do not match it are left out. The first line of each call
+    stays, since it shows that the log has this call.
+    """
     level = "info"
     lines = []
+    seen_calls = set()
+    skipped: _Printed | None = None
 
     for raw in hide_links(text, "***").splitlines():  # logs that 0.5.0 wrote have them
-        record = _record(raw)
-        if record is None:
-            lines.append(Line(at=at, source=source, level=level, text=without_sequences(raw)))
+        record = _read_line(raw)
+        if isinstance(record, _Printed):
+            level = record.level
+            message = without_sequences(record.message)
+            if pattern and record.call in seen_calls and not pattern.search(message):
+                skipped = record
+                continue
+
+            seen_calls.add(record.call)
+            skipped = None
+            at = _moment(record.at, at)
+            lines.append(_printed_line(record, message, at, source))
             continue
 
-        at = _moment(record.get("at"), at)
-        level = str(record.get("level", "info"))
-        if "stream" in record:
-            lines.append(_print_of(record, at, source))
-            continue
-
-        rest = {key: value for key, value in record.items() if key not in _OWN}
-        more = " ".join(f"{key}={value}" for key, value in rest.items())
-        texts = [
-            f"{record['message']} {more}".rstrip(),
-            *str(record.get("traceback") or "").splitlines(),
-        ]
+        at = _moment(skipped.at, at) if skipped else at
+        skipped = None
+        if record is not None:
+            at = _moment(record.get("at"), at)
+            level = str(record.get("level", "info"))
         lines += [
-            Line(at=at, source=source, level=level, text=without_sequences(part)) for part in texts
+            Line(at=at, source=source, level=level, text=without_sequences(part))
+            for part in (_texts_of(record) if record else [raw])
         ]
 
     return lines
 
 
-def _print_of(record: dict[str, object], at: datetime, source: str) -> Line:
+def _read_line(raw: str) -> _Printed | dict[str, object] | None:
+    """Return the record in a line of a log; None if the line is something else."""
+    try:
+        return _decode_printed(raw)
+    except DecodeError, UnicodeError:
+        record = _record(raw)
+    if record is None or "stream" not in record:
+        return record
+
+    # It has half a character, which msgspec refuses, or a field that is not text.
+    fields = {name: str(record.get(name) or "") for name in _Printed.__struct_fields__}
+    return _Printed(**fields | {"level": fields["level"] or "info"})
+
+
+def _texts_of(record: dict[str, object]) -> list[str]:
+    more = " ".join(f"{key}={value}" for key, value in record.items() if key not in _OWN)
+    return [
+        f"{record['message']} {more}".rstrip(),
+        *str(record.get("traceback") or "").splitlines(),
+    ]
+
+
+def _printed_line(record: _Printed, text: str, at: datetime, source: str) -> Line:
     """Return the output of functions that workers logged immediately."""
     return Line(
         at=at,
-        source=str(record.get("socket") or source),
-        level=str(record["stream"]) if record["stream"] in _CODE_LEVELS else "print",
-        text=without_sequences(str(record["message"])),
-        call_id=str(record.get("call") or ""),
+        source=record.socket or source,
+        level=record.stream if record.stream in _CODE_LEVELS else "print",
+        text=text,
+        call_id=record.call,
         from_code=True,
-        run_id=str(record.get("run") or ""),
+        run_id=record.run,
     )
 
 
@@ -402,10 +455,10 @@ def _moment(text: object, before: datetime) -> datetime:
         return before
 
 
-def _printed_lines(
+def _calls_with_output(
     control: Control, log_filter: Filter, limit: int
-) -> tuple[list[Line], datetime | None]:
-    """Return the recorded output of functions, and the time before which calls were not read."""
+) -> tuple[list[Call], datetime | None]:
+    """Return the calls with recorded output, and the time before which calls were not read."""
     # Filters of calls go by when they were received, which may be long before their end.
     begin = log_filter.since - _LONG if log_filter.since else None
     which = CallFilter(
@@ -423,8 +476,13 @@ def _printed_lines(
         named = (
             call for call in ended if _is_named(f"{call.socket} {call.worker}", log_filter.names)
         )
-        return [line for call in named for line in _output(call)], unread_before
+        return list(named), unread_before
     return [], None
+
+
+def _outputs(calls: Sequence[Call], logged: Container[str]) -> list[Line]:
+    """Return the recorded output of the calls that have no lines in the logs."""
+    return [line for call in calls if call.id not in logged for line in _output(call)]
 
 
 def _output(call: Call) -> list[Line]:
@@ -461,7 +519,13 @@ def _may_mention(source: str, names: Sequence[str]) -> bool:
 
 def _lines_about(lines: list[Line], names: Sequence[str]) -> list[Line]:
     """Return the lines from or about one of these names."""
-    return [line for line in lines if _is_named(f"{line.source} {line.text}", names)]
+    if not names:
+        return lines
+    named = {source for source in {line.source for line in lines} if _is_named(source, names)}
+    mentions = re.compile(rf"(?<!\w)(?:{'|'.join(map(re.escape, names))})(?!\w)").search
+    return [
+        line for line in lines if line.source in named or mentions(f"{line.source} {line.text}")
+    ]
 
 
 def unknown_name_error(

@@ -83,3 +83,14 @@ def test_a_long_call_is_found_by_the_time_of_its_end(control: Control) -> None:
     control.store.traffic.recorder.commit([stores.finished_commit("c3", output="saved", **times)])
     assert [line.text for line in logs.read(control, logs.Filter(since=NOW)).rows] == ["saved"]
     assert logs.read(control, logs.Filter(since=NOW + timedelta(milliseconds=1))).rows == []
+
+
+def test_a_search_keeps_the_time_of_stray_lines_and_reads_unusual_records(control: Control) -> None:
+    later = NOW + timedelta(seconds=1)
+    coloured = output_line("fo\x1b[1mund", later)
+    half = output_line("found \ud83d", later)
+    write(control, output_line("a") + output_line("b", later) + "found stray\n" + coloured + half)
+
+    lines = logs.read(control, logs.Filter(grep="^found")).rows
+    assert [line.text for line in lines] == ["found stray", "found", "found \ud83d"]
+    assert {line.at for line in lines} == {later}
