@@ -21,6 +21,7 @@ from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.services.calls.replies import to_pending_call
 from flowctl.services.outages import sending
+lazy from flowctl.client import bursts
 lazy from flowctl.services.calls import backfills, calls, streams
 lazy from flowctl.services.networks import sockets
 
@@ -136,6 +137,9 @@ class Socket(PatternPart):
             TimedOut: it did not end in time. It continues.
         """
         given = self._invocation(value, named, timeout=timeout, key=key)
+        if handle := await self._send_in_burst(given, is_awaited=True):
+            return await handle.aresult()
+
         sent = await in_thread(self._send_awaited, given)
         with within(sent.time_left):
             return await sent.handle.aresult(sent.timeout)
@@ -260,7 +264,22 @@ class Socket(PatternPart):
         **named: object,
     ) -> Handle:
         """Return the same as `send`, without blocking the event loop."""
-        return await in_thread(self.send, value, key=key, delay=delay, **named)
+        given = self._invocation(value, named, key=key, delay=delay)
+        handle = await self._send_in_burst(given, is_awaited=False)
+        return handle or await in_thread(self.send, value, key=key, delay=delay, **named)
+
+    async def _send_in_burst(self, given: Invocation, *, is_awaited: bool) -> Handle | None:
+        """Send a call with those of other coroutines; None if it has to be sent alone."""
+        if given.shared or self._chosen:  # only the socket's record shows which are options
+            return None
+
+        def prepare() -> bursts.Prepared:
+            record, payloads, options, _ = self._prepare(given, is_awaited=is_awaited)
+            return bursts.Prepared(self._session, record, payloads, options)
+
+        target = (self._session, self._name, self._options())
+        sent = await bursts.join(bursts.Kind(target, None, is_awaited), prepare)
+        return sent and Handle(self._session, sent.pending, sent.record)
 
     def send_many(
         self, values: Iterable[object], *, key: str | None = None, delay: Duration = 0.0

@@ -25,6 +25,7 @@ from flowctl.portable.tasks.sending import Dispatcher, Request
 from flowctl.services.calls.replies import to_pending_call
 from flowctl.services.outages import needing_database, sending
 lazy from flowctl.authoring.apps import import_name_of_app
+lazy from flowctl.client import bursts
 lazy from flowctl.client.approvals import ApprovalClient
 lazy from flowctl.client.compositions import app_of, canvas_of
 lazy from flowctl.client.django_tasks import TASKS
@@ -96,13 +97,32 @@ class ClusterDispatcher(Dispatcher):
 
     async def asend(self, request: Request) -> Handle[Any]:
         """Do the same as `send`, in a thread."""
-        return await in_thread(self.send, request)
+        handle = await self._send_in_burst(request, is_awaited=False)
+        return handle or await in_thread(self.send, request)
 
     async def acall(self, request: Request) -> Any:
         """Do the same as `call`, without blocking the event loop."""
         timeout = timeout_seconds(request.timeout)
         with within(timeout):
-            return await (await in_thread(self._send_awaited, request)).aresult(timeout)
+            handle = await self._send_in_burst(request, is_awaited=True)
+            handle = handle or await in_thread(self._send_awaited, request)
+            return await handle.aresult(timeout)
+
+    async def _send_in_burst(self, request: Request, *, is_awaited: bool) -> Handle[Any] | None:
+        """Send a call with those of other coroutines; None if it has to be sent alone."""
+        if request.key or request.delay:
+            return None
+        task = request.task
+        options = options_of(request)
+
+        def prepare() -> bursts.Prepared:
+            session = self._session(task.app)
+            record = _find(session, task, is_awaited=is_awaited)
+            return bursts.Prepared(session, record, [payload_of(request)], options)
+
+        kind = bursts.Kind((task, options), timeout_seconds(request.timeout), is_awaited)
+        sent = await bursts.join(kind, prepare)
+        return sent and Handle(sent.session, sent.pending, sent.record, *converters_of(task))
 
     def send_stream(self, request: Request) -> Handle[Any]:
         """Send a call of a stream, whose worker reports new values at once."""

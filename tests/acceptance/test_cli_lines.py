@@ -19,7 +19,7 @@ network: lines
 processors:
   a:
     source: {code: "def f(n): return 2 * n"}
-    sockets: {pipe: f, file: f, long: f, large: f, twice: f}
+    sockets: {pipe: f, file: f, long: f, large: f, twice: f, keyed: f}
 """
 
 
@@ -97,3 +97,23 @@ def test_results_are_printed_while_the_input_is_open(shop: Command) -> None:
     with start_command(shop, "call", "a.twice", "-", "--each") as process:
         assert [answer_to(process, line) for line in (b"1\n", b"2\n")] == [b"2", b"4"]
     shop.ok("down")
+
+
+def test_lines_that_are_called_together_keep_their_order_and_their_keys(shop: Command) -> None:
+    numbers = [n % 70 for n in range(200)]
+    lines = "".join(f"{n}\n" for n in numbers)
+    each = ("call", "a.keyed", "-", "--each", "--key", "k")
+    shop.ok("up", "-d")
+
+    for _ in range(2):
+        assert shop.ok(*each, stdin=lines).out.split() == [str(2 * n) for n in numbers]
+    replaced = shop(*each, stdin="1000\n" + lines[2:])
+    unreadable = shop("call", "a.twice", "-", "--each", stdin="1\n2\nbad\n4\n")
+    calls = shop.ok("ls", "calls", "-r", "1000", "-o", "jsonl")
+    shop.ok("down")
+
+    assert "lacks an earlier value" in replaced.err
+    assert [json.loads(line)["socket"] for line in calls.out.splitlines()].count("a.keyed") == len(
+        numbers
+    )
+    assert (unreadable.out.split(), "line 3" in unreadable.err) == (["2", "4"], True)

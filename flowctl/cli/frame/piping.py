@@ -7,6 +7,8 @@ import json
 import sys
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from itertools import groupby
+from operator import itemgetter
 from typing import Any, BinaryIO, Self
 
 from flowctl.base.clock import within
@@ -29,6 +31,8 @@ lazy from flowctl.services.networks import sockets
 
 AHEAD = 64
 """Maximum number of concurrent calls."""
+_SHORT_LINE = 64 << 10
+"""Bytes of a line up to which it may wait for the next ones."""
 _PRINT_INTERVAL = 0.02
 """Seconds between checks for replies while no input arrives."""
 _POLL_INTERVAL = 1.0
@@ -88,11 +92,16 @@ class _Flight:
     def __init__(self, results: Results, control: Control, limit: float) -> None:
         self._results = results
         self._control = control
-        self._limit = limit
+        self.limit = limit
         self._calls: deque[tuple[PendingCall, float]] = deque()
         self._polled = 0.0
         self.failed = 0
         self.has_streams = False
+
+    @property
+    def room(self) -> int:
+        """The number of calls that may be added."""
+        return AHEAD - len(self._calls)
 
     def add(self, pending: PendingCall) -> None:
         self._calls.append((pending, self._control.clock.monotonic()))
@@ -102,7 +111,7 @@ class _Flight:
         while self._calls and (self._calls[0][0].answer or len(self._calls) > most):
             pending, _ = self._calls.popleft()
             try:
-                answer = pending.wait(self._control, self._limit or None)
+                answer = pending.wait(self._control, self.limit or None)
             except TimedOut as error:
                 raise late(error, pending) from error
             self.failed += self._results.print(
@@ -117,10 +126,59 @@ class _Flight:
             for pending, _ in self._calls:
                 if pending.poll(self._control) is None:
                     break
-        is_late = self._calls and self._limit and now - self._calls[0][1] > self._limit
+        is_late = self._calls and self.limit and now - self._calls[0][1] > self.limit
         # If the oldest call is late, wait for it, so that its timeout is raised; else do not wait.
         self.print(len(self._calls) - bool(is_late))
         return _PRINT_INTERVAL if self._calls else None
+
+
+class _UnsentLines:
+    """Sends the lines that are at hand together, so that they share a confirm of the broker."""
+
+    def __init__(
+        self, control: Control, target: balancing.SendTarget, options: SendOptions, flight: _Flight
+    ) -> None:
+        self._control = control
+        self._sockets = target.sockets
+        self._options = options
+        self._flight = flight
+        self._requester = Requester(control)
+        self._chosen = deque[Socket]()
+        self._lines: list[tuple[Socket, Payload]] = []
+
+    def add(self, payload: Payload) -> None:
+        """Take a line; once the flight is full, wait until it has room again."""
+        # The sockets are chosen for `AHEAD` calls at once, since that reads the queue lengths.
+        if not self._chosen:
+            self._chosen.extend(balancing.balance(self._control, self._sockets, AHEAD))
+        self._lines.append((self._chosen.popleft(), payload))
+
+        if len(self._lines) >= self._flight.room or len(payload.body) > _SHORT_LINE:
+            self.send()
+            self._flight.print(AHEAD - 1)
+
+    def send(self) -> None:
+        """Send all lines that were taken."""
+        lines, self._lines = self._lines, []
+        for socket, of_socket in groupby(lines, key=itemgetter(0)):
+            self._send(socket, [payload for _, payload in of_socket])
+
+    def _send(self, socket: Socket, payloads: list[Payload]) -> None:
+        items = self._options.items
+        counted = items and items.count
+        try:
+            with within(self._flight.limit or None):
+                pending_calls = self._requester.send_each(socket, payloads, self._options)
+        except InvalidInput as error:
+            # A keyed list must not count a value twice.
+            if len(payloads) == 1 or error.may_be_accepted or counted != (items and items.count):
+                raise
+            for payload in payloads:  # the lines before the invalid one are called
+                self._send(socket, [payload])
+            return
+
+        for pending in pending_calls:
+            self._flight.add(pending)
 
 
 def is_void(answer: Answer) -> bool:
@@ -150,20 +208,24 @@ def call_each(
         InvalidInput: a payload cannot be read; what was called before it is printed first.
     """
     options = target.with_scope(options).for_list()
-    requester = Requester(control)
     flight = _Flight(results, control, limit)
-    chosen = deque[Socket]()
     flight.has_streams = any(map(streams.is_stream, target.sockets))
+    lines = _UnsentLines(control, target, options, flight)
 
-    payloads = payloads_of(open_input(data, flight.on_idle), form)
+    def on_idle() -> float | None:
+        lines.send()
+        return flight.on_idle()
+
+    payloads = payloads_of(open_input(data, on_idle), form)
 
     try:
-        for payload in calls.admit_list(control, target.sockets[0], payloads, options):
-            # The sockets are chosen for `AHEAD` calls at once, since that reads the queue lengths.
-            chosen = chosen or deque(balancing.balance(control, target.sockets, AHEAD))
-            with within(limit or None):
-                flight.add(requester.send(chosen.popleft(), [payload], options))
-            flight.print(AHEAD - 1)
+        try:
+            for payload in calls.admit_list(control, target.sockets[0], payloads, options):
+                lines.add(payload)
+        except InvalidInput:
+            lines.send()  # those before a line that cannot be read
+            raise
+        lines.send()
     except InvalidInput:
         flight.print(0)
         raise

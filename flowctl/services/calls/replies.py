@@ -9,7 +9,7 @@ import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property, partial
-from itertools import count, takewhile
+from itertools import chain, count, takewhile
 from weakref import WeakValueDictionary
 lazy import asyncio
 
@@ -39,6 +39,11 @@ lazy from flowctl.services.queues import backlog
 
 SLOW_POLL = Backoff(1.0, 5.0, factor=1.5)
 """Seconds before each poll of the record if a reply is expected."""
+_PAUSE_PER_CALL = 0.01
+"""Further seconds before the first poll, for each call that was sent ahead in the same batch.
+
+Else thousands of coroutines would poll at once, and slow down the calls that they wait for.
+"""
 _SHORT_CALL = 0.01
 """Seconds for which a reply is awaited before the confirm of the call.
 
@@ -64,6 +69,8 @@ class PendingCall:
         self._socket = socket
         self.expects_reply = expects_reply
         """Whether a reply is expected."""
+        self.ahead = 0
+        """The number of calls before it in the batch of its sender."""
 
         self.answer: Answer | None = None
         """The outcome. A result never changes; see `refresh` for a failure."""
@@ -222,7 +229,8 @@ class PendingCall:
                 for pause in self._pauses():
                     if self.answer is None and not self._has_news:
                         with suppress(TimeoutError):
-                            await asyncio.wait_for(received.wait(), min(pause, until_deadline()))
+                            async with asyncio.timeout(min(pause, until_deadline())):
+                                await received.wait()
                     received.clear()
                     self._has_news = False
                     if (outcome := await look()) is not None:
@@ -252,7 +260,9 @@ class PendingCall:
 
     def _pauses(self) -> Iterator[float]:
         """Yield the seconds before each poll: long while a reply is expected, then short again."""
-        yield from takewhile(lambda _: self.expects_reply, map(SLOW_POLL.delay, count(1)))
+        first = min(SLOW_POLL.delay(1) + self.ahead * _PAUSE_PER_CALL, SLOW_POLL.cap)
+        slow = chain([first], map(SLOW_POLL.delay, count(2)))
+        yield from takewhile(lambda _: self.expects_reply, slow)
         yield 0.0
         yield from map(waiting.PAUSES.delay, count(1))
 
@@ -397,25 +407,54 @@ class Requester(ProcessBound):
         return pending
 
     def send_each(
-        self, socket: Socket, payloads: Sequence[Payload], options: SendOptions = DEFAULT_OPTIONS
+        self,
+        socket: Socket,
+        payloads: Sequence[Payload],
+        options: SendOptions = DEFAULT_OPTIONS,
+        *,
+        ids: Sequence[CallId] = (),
     ) -> list[PendingCall]:
         """Send each payload as a separate call, and return the pending calls.
+
+        `ids` is as for `calls.messages`. With a key, the options are those `for_list`.
 
         Raises:
             PublishFailed: the queue refused some.
         """
-        if isinstance(socket, EntrySocket):
+        with sending(self._control, len(payloads)):
+            if not isinstance(socket, EntrySocket):
+                return self._send_each(socket, payloads, options, ids)
+
             calls.refuse_unrecorded(self._control, socket)
-            sent = calls.send(self._control, socket, payloads, options)
+            sent = calls.send(self._control, socket, payloads, options, ids=ids)
             return [PendingNetwork([call_id], socket=socket) for call_id in sent]
-        messages = calls.messages(self._control, socket, payloads, options, reply_to=self._listen())
-        messages, stored = calls.restart_failed(self._control, socket, messages, options)
+
+    def _send_each(
+        self,
+        socket: Socket,
+        payloads: Sequence[Payload],
+        options: SendOptions,
+        ids: Sequence[CallId],
+    ) -> list[PendingCall]:
+        control = self._control
+        messages = calls.messages(
+            control, socket, payloads, options, ids=ids, reply_to=self._listen()
+        )
+        messages, stored = calls.restart_failed(control, socket, messages, options)
+
+        check = calls.reuse_key(control, socket, messages, options)
+        replying = {message.id for message in check.to_send}  # the others are on record
         pending_calls = [
-            PendingCall([message.id], expects_reply=True, socket=socket) for message in messages
+            PendingCall([message.id], expects_reply=message.id in replying, socket=socket)
+            for message in messages
         ]
+        for place, pending in enumerate(pending_calls):
+            pending.ahead = place
         self._remember(pending_calls)
-        to_send = calls.publish_restarts(self._control, socket, messages, stored)
-        publishing.publish(self._control, socket, to_send)
+
+        with calls.releasing_keys(control, check):
+            to_send = calls.publish_restarts(control, socket, check.to_send, stored)
+            publishing.publish(control, socket, to_send, delay=options.delay)
         return pending_calls
 
     def send_canvases(
