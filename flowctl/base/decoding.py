@@ -62,6 +62,7 @@ def depth(content: bytes, *, above: int = MAX_DEPTH) -> int:
         return bound
     marks = content.replace(b"\\\\", b"").replace(b'\\"', b"").translate(None, _NO_MARKS)
     # Escaped quotes are gone, so every second part is inside a string, whose brackets do not count.
+    marks = marks.replace(b'""', b"")  # most strings have none
     brackets = b"".join(marks.split(b'"')[::2]).translate(_STEPS)
     return max(accumulate(memoryview(brackets).cast("b")), default=0)
 

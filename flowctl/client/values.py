@@ -16,12 +16,18 @@ from typing import Any, overload
 
 from flowctl.errors import InvalidInput, Malformed
 from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import GivenNone, ObjectPayload, Payload, SendOptions
+from flowctl.model.calls.messages import (
+    GivenNone,
+    ObjectPayload,
+    ParsedPayload,
+    Payload,
+    SendOptions,
+)
 from flowctl.model.calls.values import BYTES, JSON, NULL, Value
 from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.masked_originals import with_originals
-from flowctl.portable.formats.references import MARK, may_have_marks
+from flowctl.portable.formats.references import LARGE, MARK, may_have_marks
 from flowctl.portable.formats.type_marks import split
 from flowctl.portable.formats.written_numbers import (
     fraction_reader,
@@ -118,6 +124,8 @@ def arguments(values: dict[str, Any]) -> Payload:
     json_text.refuse_deep(body)
     if has_objects:
         return ObjectPayload(b"", ARGUMENTS, value=values)
+    if len(body) > LARGE and MARK not in body:
+        return ParsedPayload(body, ARGUMENTS, value=values)
     return Payload(body=body, content_type=ARGUMENTS)
 
 

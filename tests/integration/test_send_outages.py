@@ -16,6 +16,7 @@ import pytest
 from flowctl import Flow, pipeline
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.broker.connect import open_broker
+from flowctl.client import values
 from flowctl.client.django_tasks import DjangoTasks
 from flowctl.errors import BrokerUnavailable, FlowError, PublishFailed, StateUnavailable
 from flowctl.model.cluster.access import Role
@@ -23,7 +24,9 @@ from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec, Source, SourceKind
 from flowctl.portable.celery.names import socket_of
 from flowctl.portable.django.messages import Enqueued
+from flowctl.portable.formats.value_files import ValueReader
 from flowctl.services.access import tokens
+from flowctl.services.calls import calls
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.state.store import open_store
 from tests.servers.postgres import PostgresServer
@@ -181,6 +184,17 @@ def test_plain_sends_need_no_database(
 
     shop.database.restore()
     until(lambda: works(lambda: tasks.other.send(1, delay="1h")), "delays work again")
+
+
+def test_large_bytes_are_sent_in_their_message_without_the_database(shop: Shop) -> None:
+    socket = shop.flow._session.socket("tasks.other")
+    shop.flow.tasks.other.send(1)
+    interrupt(shop.database, "refuses")
+
+    data = os.urandom(2_000_000)
+    calls.send(shop.flow._session.control, socket, [values.arguments({"value": data})])
+    body = shop.broker.peek(socket.queue, limit=10_000)[-1].body
+    assert ValueReader(str).load(body) == {"value": data}
 
 
 def test_a_write_that_begins_to_hang_ends_in_time(

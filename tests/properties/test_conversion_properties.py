@@ -3,6 +3,7 @@
 import collections
 import dataclasses
 import json
+import re
 from typing import Any, NamedTuple, TypedDict, Union
 
 import msgspec
@@ -11,7 +12,7 @@ import pytest
 from hypothesis import given, reject, settings
 from hypothesis import strategies as st
 
-from flowctl.portable.converters.conversion import converter
+from flowctl.portable.converters.conversion import converter, list_of
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.formats.unset_marks import unmarked, without_marks
 from flowctl.portable.formats.value_files import ValueReader, ValueWriter
@@ -143,3 +144,27 @@ def test_no_value_changes(kind: Kind, data: Any) -> None:
     except Mismatch:
         return
     assert described(arrival(found, value)[0]) == described(value)
+
+
+@pytest.mark.slow
+@settings(max_examples=150)
+@given(st.recursive(SCALARS | UNUSUAL, _ambiguous, max_leaves=5), st.data())
+def test_a_long_list_gives_what_its_items_give(kind: Kind, data: Any) -> None:
+    values = data.draw(st.lists(kind.values, min_size=1, max_size=3)) * 16
+    try:
+        item = converter(kind.hint)
+    except Mismatch:
+        return
+    together = list_of(item)
+    singly = list_of(item._replace(dump_all=None, load_all=None))
+
+    try:
+        singly.dump(values)
+    except Mismatch as error:
+        with pytest.raises(Mismatch, match=re.escape(error.path)):
+            together.dump(values)
+        return
+
+    arrived, body = arrival(together, values)
+    assert body == arrival(singly, values)[1]
+    assert described(arrived) == described(values)

@@ -62,6 +62,12 @@ class ObjectPayload(Payload, frozen=True, kw_only=True):
     value: object
 
 
+class ParsedPayload(Payload, frozen=True, kw_only=True):
+    """A large input with the JSON values of its body, so that storing it need not parse that."""
+
+    value: object
+
+
 class GivenNone(Payload, frozen=True, kw_only=True):
     """A `null` that a user has written, and that is not just the absence of an input."""
 

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 # A plain send needs none of these. Python 3.11 ignores the list.
-__lazy_modules__ = ["flowctl.portable.converters.collection_classes"]
+__lazy_modules__ = [
+    "flowctl.portable.converters",
+    "flowctl.portable.converters.collection_classes",
+]
 
 import collections
 import json
@@ -12,6 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
+from flowctl.portable.converters import columns
 from flowctl.portable.converters.collection_classes import WITH_OPTIONS, class_mark, rebuilt
 from flowctl.portable.converters.exact_comparison import is_same
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
@@ -45,6 +49,8 @@ MAPPINGS: dict[Any, type] = {
 }
 """The same for mappings."""
 _SETS = (set, frozenset)
+_LONG = 16
+"""The number of items from which it pays to convert them together."""
 
 
 def items_of(declared: type, item: Converter) -> Converter:
@@ -55,6 +61,8 @@ def items_of(declared: type, item: Converter) -> Converter:
         items.dump,
         items.load,
         lambda defs: {"type": "array", "items": item.schema(defs)},
+        dump_all=items.dump_all,
+        load_all=items.load_all,
     )
 
 
@@ -74,7 +82,7 @@ class _Items:
             raise expected(self.name, value)
 
         is_unchanged = self._item.unchanged.issuperset(map(type, value))
-        converted = list(value) if is_unchanged else _items(self._item.dump, value)
+        converted = list(value) if is_unchanged else self._dump_items(value)
         if isinstance(value, _SETS) or cls in _SETS:
             converted = _in_order(converted)
 
@@ -88,7 +96,7 @@ class _Items:
             raise expected(self.name, value)
 
         is_unchanged = self._item.unchanged.issuperset(map(type, value))
-        converted = list(value) if is_unchanged else _items(self._item.load, value)
+        converted = list(value) if is_unchanged else self._load_items(value)
         try:
             if mark:
                 return rebuilt(converted, mark, self._declared, self._cls)
@@ -97,6 +105,27 @@ class _Items:
             raise
         except TypeError as error:
             raise Mismatch(f"expected {self.name}: {error}") from None
+
+    def _dump_items(self, values: Any) -> list[Any]:
+        is_long = type(values) in (list, tuple) and len(values) >= _LONG
+        together = is_long and columns.attempt(columns.dump_all, self._item, values)
+        return together or _items(self._item.dump, values)
+
+    def _load_items(self, values: list[Any]) -> list[Any]:
+        together = len(values) >= _LONG and columns.attempt(columns.load_all, self._item, values)
+        return together or _items(self._item.load, values)
+
+    def dump_all(self, values: list[Any]) -> list[Any]:
+        return self._convert_all(columns.dump_all, values)
+
+    def load_all(self, written: list[Any]) -> list[Any]:
+        return self._convert_all(columns.load_all, written)
+
+    def _convert_all(self, convert: Any, lists: list[Any]) -> list[Any]:
+        if self._cls is not list:
+            raise columns.Irregular
+        flat = columns.flattened(lists, list)
+        return columns.as_lists(lists, flat, convert(self._item, flat))
 
 
 def _items(convert: Callable[[Any], Any], values: Any) -> list[Any]:
@@ -176,6 +205,8 @@ def members_of(declared: type, keys: Converter, values: Converter) -> Converter:
         members.dump,
         members.load,
         lambda defs: {"type": "object", "additionalProperties": values.schema(defs)},
+        dump_all=members.dump_all,
+        load_all=members.load_all,
     )
 
 
@@ -250,6 +281,18 @@ class _Members:
         if self._cls is dict and not mark:
             return members
         return rebuilt(members, mark, self._declared, self._cls)
+
+    def dump_all(self, values: list[Any]) -> list[Any]:
+        return self._convert_all(columns.dump_all, values)
+
+    def load_all(self, written: list[Any]) -> list[Any]:
+        return self._convert_all(columns.load_all, written)
+
+    def _convert_all(self, convert: Any, dicts: list[Any]) -> list[Any]:
+        if self._cls is not dict or not self._has_text_keys:
+            raise columns.Irregular
+        flat = columns.flattened(dicts, dict)
+        return columns.as_dicts(dicts, flat, convert(self._values, flat))
 
 
 def _refuse_hidden_values(value: Any) -> None:

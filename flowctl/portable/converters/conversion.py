@@ -29,7 +29,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from flowctl.portable.converters import library_types, record_types, unknown_fields
+from flowctl.portable.converters import columns, library_types, record_types, unknown_fields
 from flowctl.portable.converters.collection_types import LISTS, MAPPINGS, items_of, members_of
 from flowctl.portable.converters.collection_types import tuple_of as tuple_of
 from flowctl.portable.converters.definitions import defined
@@ -40,6 +40,7 @@ from flowctl.portable.converters.scalar_types import (
     choice,
     expected,
     scalar,
+    with_columns,
 )
 from flowctl.portable.converters.type_aliases import (
     alias_value,
@@ -212,7 +213,7 @@ def _later(name: str, compiled_later: list[Converter]) -> Converter:
 
 def _literal(values: tuple[Any, ...]) -> Converter:
     wire = [(value, converter(type(value)).dump(value)) for value in values]
-    return choice(" | ".join(map(repr, values)), wire)
+    return with_columns(choice(" | ".join(map(repr, values)), wire))
 
 
 def list_of(item: Converter) -> Converter:
@@ -223,7 +224,28 @@ def list_of(item: Converter) -> Converter:
 def union_of(members: list[Converter]) -> Converter:
     """Return the converter of a union."""
     union = _Union(members)
-    return Converter(union.name, union.dump, union.load, union.schema)
+    single = Converter(union.name, union.dump, union.load, union.schema)
+    others = [member for member in members if member.name != "None"]
+    if len(members) != 2 or len(others) != 1:
+        return single
+
+    return single._replace(
+        dump_all=partial(_optional_column, partial(columns.dump_all, others[0])),
+        load_all=partial(_optional_column, partial(columns.load_all, others[0])),
+    )
+
+
+def _optional_column(convert: columns.Convert, values: list[Any]) -> list[Any]:
+    """Convert the values of a column that are not None."""
+    given = [value for value in values if value is not None]
+    converted = convert(given)
+    if converted is given:
+        return values
+    if types.NoneType in map(type, converted):  # the other member of the union would read it
+        raise columns.Irregular
+
+    rest = iter(converted)
+    return [None if value is None else next(rest) for value in values]
 
 
 class _Union:

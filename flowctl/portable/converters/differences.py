@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from functools import lru_cache
 from importlib import import_module
+from operator import attrgetter
 from typing import Any, NamedTuple, TypeVar
 
 from flowctl.portable.converters.table_rows import is_table
@@ -80,6 +81,13 @@ def fields_set(model: Any) -> set[str]:
     """Return the set in which a model of pydantic 2 or 1 notes the fields that were given."""
     given: set[str] | None = getattr(model, "model_fields_set", None)
     return model.__fields_set__ if given is None else given
+
+
+def fields_sets(models: list[Any]) -> Iterator[set[str]]:
+    """Yield the `fields_set` of models of one class."""
+    if len(models) > 1 and hasattr(models[0], "__pydantic_fields_set__"):
+        return map(attrgetter("__pydantic_fields_set__"), models)
+    return map(fields_set, models)
 
 
 def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> Iterator[Difference]:

@@ -13,6 +13,7 @@ __lazy_modules__ = [
 
 from datetime import datetime, time
 from functools import lru_cache
+from itertools import chain, repeat
 from typing import Any
 
 from flowctl.portable.converters import table_rows
@@ -57,6 +58,68 @@ def is_same(sent: Any, arrived: Any, visited: _Visited | None = None) -> bool:
         return True
     visited.add((id(sent), id(arrived)))
     return all(is_same(one, other, visited) for one, other in pairs)
+
+
+def are_same(sent: list[Any], arrived: list[Any]) -> bool:
+    """Return whether `is_same` holds for all pairs of two lists, which are compared field by field.
+
+    Unlike `is_same`, this also requires that dictionaries have the same order.
+    """
+    classes = list(map(type, sent))
+    if classes != list(map(type, arrived)):
+        return len(sent) == len(arrived) and all(map(is_same, sent, arrived))
+
+    distinct = set(classes)
+    if distinct <= _PLAIN and sent == arrived:
+        return True
+    if len(distinct) > 1:
+        return all(are_same(_only(cls, sent), _only(cls, arrived)) for cls in distinct)
+
+    # Values that refer back to their owner would multiply at each level.
+    is_shared = len(set(map(id, arrived))) < len(arrived)
+    pairs = None if is_shared else _column_pairs(classes[0], sent, arrived)
+    if pairs is None:
+        return all(map(is_same, sent, arrived))
+    return all(are_same(one, other) for one, other in pairs)
+
+
+def _only(cls: type, values: list[Any]) -> list[Any]:
+    return [value for value in values if type(value) is cls]
+
+
+def _column_pairs(cls: type, *sides: list[Any]) -> Any:
+    """Return the parts of values of one class as pairs of columns; None if they are unusual."""
+    if cls in (list, tuple, dict):
+        pairs = [
+            [list(map(len, side)) for side in sides],
+            [list(chain.from_iterable(side)) for side in sides],
+        ]
+        if cls is dict:
+            pairs.append([list(chain.from_iterable(map(dict.values, side))) for side in sides])
+        return pairs
+
+    if not _have_only_fields(cls, sides[0]):
+        return None
+    return (
+        [list(map(getattr, side, repeat(name), repeat(MISSING))) for side in sides]
+        for name in field_names(cls)
+    )
+
+
+def _have_only_fields(cls: Any, values: list[Any]) -> bool:
+    """Return whether `state_of` returns nothing but the declared fields for each value."""
+    names = field_names(cls)
+    is_special = issubclass(cls, (*SEQUENCES, *DICTS, set, frozenset, datetime, time))
+    if not names or is_special or table_rows.is_table(cls):
+        return False
+
+    if model_fields(cls):
+        extras = map(getattr, values, repeat("__pydantic_extra__"), repeat(None))
+        if cls.__private_attributes__ or any(extras):
+            return False
+
+    attributes = map(getattr, values, repeat("__dict__"), repeat(()))
+    return set(names).issuperset(chain.from_iterable(attributes))
 
 
 @cached

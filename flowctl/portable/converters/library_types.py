@@ -2,7 +2,8 @@
 
 The library writes and checks a value. `dump` then loads the JSON as the receiver will, and compares
 the `arrived` value with the `sent` one. What differs is sent in a mark (`model_patches.py`), or
-refused.
+refused. A long list of models is converted and compared at once; if anything differs, its models
+are converted one by one.
 
 `table_rows.py` handles the objects of SQLModel classes with `table=True`.
 """
@@ -15,11 +16,13 @@ import reprlib
 import sys
 import typing
 from collections.abc import Callable
-from functools import lru_cache, partial
+from functools import cache, cached_property, partial
 from importlib import import_module
+from itertools import repeat
+from operator import contains
 from typing import Any, NamedTuple
 
-from flowctl.portable.converters import table_rows, unset_fields
+from flowctl.portable.converters import columns, table_rows, unset_fields
 from flowctl.portable.converters.definitions import merge_definitions
 from flowctl.portable.converters.differences import (
     Difference,
@@ -30,7 +33,7 @@ from flowctl.portable.converters.differences import (
     is_equal,
     objects,
 )
-from flowctl.portable.converters.exact_comparison import declared_class, is_same
+from flowctl.portable.converters.exact_comparison import are_same, declared_class, is_same
 from flowctl.portable.converters.exact_decimals import read_exactly, with_decimal_numbers
 from flowctl.portable.converters.model_patches import Patches
 from flowctl.portable.converters.record_types import check_subclass, subclass_in, subclass_mark
@@ -41,8 +44,9 @@ from flowctl.portable.formats.masked_originals import ORIGINAL
 from flowctl.portable.formats.references import KEY, references_in
 from flowctl.portable.formats.type_marks import NO_MARK, UNSET, Mark, Marked, mark_in, marked
 from flowctl.portable.formats.unset_marks import unmarked
-from flowctl.portable.formats.written_numbers import dump_as_written
+from flowctl.portable.formats.written_numbers import dump_as_written, has_noted_digits
 
+_WRITING = {"by_alias": True, "round_trip": True, "warnings": False}
 _Compile = Callable[[Any], Converter]
 """Returns the converter of an annotation."""
 
@@ -55,6 +59,8 @@ class _Codec(NamedTuple):
     schema: Callable[[], Any]
     validate: Callable[[Any], Any] = lambda value: value
     """Returns the value that is to arrive."""
+    of_list: Callable[[], _Codec] | None = None
+    """Returns the functions for a list of such values."""
 
 
 def model(cls: Any, hint: Any, compile_hint: _Compile) -> Converter | None:
@@ -97,10 +103,56 @@ class _Library:
         codec = self._codec
         return Converter(
             getattr(getattr(self._hint, "__origin__", self._hint), "__name__", "value"),
-            _without_file_copies(self._dump, codec),
+            self._dump_without_files,
             self._load,
             lambda definitions: merge_definitions(_schema(codec.schema), definitions),
+            dump_all=self._dump_all,
+            load_all=self._load_all,
         )
+
+    @cached_property
+    def _has_paths(self) -> bool:
+        # pydantic gives paths the formats `path`, `file-path` and `directory-path`.
+        return 'path"' in json.dumps(_schema(self._codec.schema), default=str)
+
+    def _dump_without_files(self, value: Any) -> Any:
+        """Look for file copies where `_dump` fails, or where the type has paths."""
+        try:
+            written = self._dump(value)
+        except Mismatch:
+            _refuse_file_copies(value)
+            raise
+
+        if self._has_paths:
+            _refuse_file_copies(value)
+        return written
+
+    def _dump_all(self, values: list[Any]) -> list[Any]:
+        if self._has_paths:
+            raise columns.Irregular
+        columns.require(self._hint, values)
+
+        written: list[Any] = _run(self._list_codec().dump, values)
+        if not are_same(values, self._load_all(written)):
+            raise columns.Irregular
+        return written
+
+    def _load_all(self, written: list[Any]) -> list[Any]:
+        codec = self._list_codec()
+        columns.require(dict, written)
+        if has_noted_digits() or any(mark_in(item) for item in written if UNSET in item):
+            raise columns.Irregular
+
+        values: list[Any] = _run(codec.load, written)
+        if len(values) != len(written):  # a validator may omit an item of a list
+            raise columns.Irregular
+        return values
+
+    def _list_codec(self) -> _Codec:
+        if not (self._is_class and self._codec.of_list) or self._patches.has_required:
+            raise columns.Irregular
+        codec: _Codec = _run(lambda make: make(), self._codec.of_list)
+        return codec
 
     def _dump(self, value: Any) -> Any:
         cls = type(value)
@@ -192,27 +244,6 @@ class _Library:
         )
 
 
-def _without_file_copies(dump: Callable[[Any], Any], codec: _Codec) -> Callable[[Any], Any]:
-    """Return a `dump` that looks for file copies where it fails, or where the type has paths."""
-
-    @lru_cache(maxsize=1)
-    def has_paths() -> bool:
-        # pydantic gives paths the formats `path`, `file-path` and `directory-path`.
-        return 'path"' in json.dumps(_schema(codec.schema), default=str)
-
-    def checked(value: Any) -> Any:
-        try:
-            written = dump(value)
-        except Mismatch:
-            _refuse_file_copies(value)
-            raise
-        if has_paths():
-            _refuse_file_copies(value)
-        return written
-
-    return checked
-
-
 def _refuse_file_copies(value: Any) -> None:
     """Refuse a `FileCopy` inside a model, of which its library would write at most the name."""
     for path, part in objects(value):
@@ -293,12 +324,53 @@ def _pydantic(hint: Any) -> _Codec:
     def write(value: Any) -> Any:
         if has_tables:
             _prepare_rows(value)
-        return adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
+        return adapter.dump_json(value, **_WRITING)
 
     schema = partial(pydantic_readers.json_schema, adapter)
     as_python = partial(adapter.dump_python, by_alias=True, warnings=False)
     codec = _with_unset_fields(write, partial(read_exactly, read=read, as_python=as_python), schema)
-    return codec if isinstance(hint, type) else codec._replace(validate=adapter.validate_python)
+    if not isinstance(hint, type):
+        return codec._replace(validate=adapter.validate_python)
+    if has_tables or pydantic_readers.has_iterators(adapter.core_schema):
+        return codec
+
+    @cache
+    def of_list() -> _Codec:
+        list_adapter = import_module("pydantic").TypeAdapter(list[hint])  # type: ignore[valid-type]
+        write_one = partial(adapter.serializer.to_json, **_WRITING)
+        return _pydantic_list(write_one, pydantic_readers.reader(list_adapter))
+
+    return codec._replace(of_list=of_list)
+
+
+def _pydantic_list(write: Callable[[Any], bytes], read: Callable[[str], Any]) -> _Codec:
+    """Return the codec of a list, given the functions that write one model and read all."""
+
+    def dump(values: list[Any]) -> Any:
+        # The serializer of a list would not have the model's settings for fields of the type `Any`.
+        written = _parsed(b"[%b]" % b",".join(map(write, values)))
+        unset_fields.add_marks(values, written)
+        return written
+
+    def load(written: list[Any]) -> Any:
+        has_unset = any(map(contains, written, repeat(UNSET)))
+        text = _encode(list(map(_without_unset, written)) if has_unset else written)
+        if UNSET in text:  # in models inside of these
+            has_unset = True
+            text = json.dumps(unmarked(written))
+
+        values = read(text)
+        if has_unset:
+            unset_fields.restore(values, written)
+        return values
+
+    return _Codec(dump, load, dict)
+
+
+def _without_unset(members: dict[str, Any]) -> dict[str, Any]:
+    bare = members.copy()
+    bare.pop(UNSET, None)
+    return bare
 
 
 def _prepare_rows(value: Any) -> None:
@@ -367,4 +439,5 @@ def _msgspec(hint: Any) -> _Codec:
         lambda value: _parsed(library.encode(value)),
         lambda value: decoder.decode(dump_as_written(unmarked(value))),
         lambda: with_decimal_numbers(library.schema(hint)),
+        of_list=cache(lambda: _msgspec(list[hint])),  # type: ignore[valid-type]
     )

@@ -43,6 +43,7 @@ class Patches:
             if not is_sent(hint, name) and _is_required(field)
         }
         """The excluded fields without which the library constructs no model."""
+        self.has_required = bool(self._required)
 
     def required_mark(self, model: Any) -> Mark:
         """Return the mark that `with_required` needs."""

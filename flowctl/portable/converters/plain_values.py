@@ -71,6 +71,6 @@ def _without_annotated(written: Any) -> Any:
     return {key: _without_annotated(item) for key, item in written.items()}
 
 
-_PART = ANY._replace(dump=dump_plain, unchanged=_SCALARS)
+_PART = ANY._replace(dump=dump_plain, dump_all=None, unchanged=_SCALARS)
 _OBJECT = members_of(object, ANY, _PART)
 _ARRAY = items_of(object, _PART)

@@ -45,6 +45,11 @@ def has_tables(schema: Any) -> bool:
     return any(is_table(node.get("cls")) for node in _nodes(dict(schema)))
 
 
+def has_iterators(schema: Any) -> bool:
+    """Return whether a core schema has a field such as `Iterable`, which writing uses up."""
+    return any(node.get("type") == "generator" for node in _nodes(dict(schema)))
+
+
 def json_schema(adapter: Any) -> Any:
     """Return the JSON Schema of what `reader` accepts."""
 

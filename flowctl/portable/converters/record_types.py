@@ -8,7 +8,7 @@ constructor does not restore.
 from __future__ import annotations
 
 # A plain send needs none of these. Python 3.11 ignores the list.
-__lazy_modules__ = ["flowctl.portable.formats"]
+__lazy_modules__ = ["flowctl.portable.converters", "flowctl.portable.formats"]
 
 import dataclasses
 import json
@@ -17,9 +17,11 @@ import typing
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
+from itertools import chain, repeat
+from operator import attrgetter, itemgetter
 from typing import Any
 
-from flowctl.portable.converters import unknown_fields
+from flowctl.portable.converters import columns, unknown_fields
 from flowctl.portable.converters.differences import (
     declared_fields,
     field_names,
@@ -158,7 +160,42 @@ class _Record:
                 self._attributes[name] = compile_field(name, annotations.get(name, Any))
 
     def converter(self) -> Converter:
-        return Converter(self._cls.__name__, self._dump, self._load, self._schema)
+        single = Converter(self._cls.__name__, self._dump, self._load, self._schema)
+        if self._may_change or not self._parts:  # a constructor with code is tried for each value
+            return single
+        return single._replace(dump_all=self._dump_all, load_all=self._load_all)
+
+    def _dump_all(self, values: list[Any]) -> list[Any]:
+        if self._is_dict:
+            return self._convert_rows(columns.dump_all, values)
+
+        columns.require(self._cls, values)
+        attributes = map(getattr, values, repeat("__dict__"), repeat(()))
+        if max(map(len, attributes)) > len(self._parts):
+            raise columns.Irregular
+
+        fields = {
+            name: columns.dump_all(part, list(map(attrgetter(name), values)))
+            for name, part in self._parts.items()
+        }
+        return columns.as_rows(fields)
+
+    def _load_all(self, written: list[Any]) -> list[Any]:
+        rows = self._convert_rows(columns.load_all, written)
+        return rows if self._is_dict else list(map(self._construct, repeat(self._cls), rows))
+
+    def _convert_rows(self, convert: Any, rows: list[Any]) -> list[Any]:
+        """Convert dictionaries that have all fields, in the same order."""
+        columns.require(dict, rows)
+        names = list(rows[0])
+        are_alike = list(chain.from_iterable(rows)) == names * len(rows)
+        if not are_alike or rows[0].keys() != self._parts.keys():
+            raise columns.Irregular
+
+        fields = {
+            name: convert(self._parts[name], list(map(itemgetter(name), rows))) for name in names
+        }
+        return columns.as_rows(fields)
 
     def _dump(self, value: Any) -> Any:
         cls = self._cls

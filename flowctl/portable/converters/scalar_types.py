@@ -65,6 +65,10 @@ class Converter(NamedTuple):
     """Returns the JSON Schema, and adds what that refers to to the given `$defs`."""
     unchanged: frozenset[type] = frozenset()
     """The classes whose values both directions return as they are; collections skip them."""
+    dump_all: Callable[[list[Any]], list[Any]] | None = None
+    """Does the same as `dump` for many values at once (`columns.py`); replace both together."""
+    load_all: Callable[[list[Any]], list[Any]] | None = None
+    """The same for `load`."""
 
 
 def expected(name: str, value: object) -> Mismatch:
@@ -111,6 +115,25 @@ def as_subclass(plain: Any, mark: Mark) -> Any:
 
 def scalar(cls: type) -> Converter | None:
     """Return the converter of a class without parts; None for other classes."""
+    single = _scalar(cls)
+    return single and with_columns(single)
+
+
+def with_columns(single: Converter) -> Converter:
+    """Return a converter of values without parts that also converts columns of these."""
+
+    def convert_all(convert: Callable[[Any], Any], values: list[Any]) -> list[Any]:
+        are_floats = single is _PLAIN[float] and {float}.issuperset(map(type, values))
+        if are_floats and all(map(math.isfinite, values)):
+            return values
+        return list(map(convert, values))
+
+    return single._replace(
+        dump_all=partial(convert_all, single.dump), load_all=partial(convert_all, single.load)
+    )
+
+
+def _scalar(cls: type) -> Converter | None:
     if plain := _PLAIN.get(real_class(cls)):
         return plain
     if issubclass(cls, enum.Enum):

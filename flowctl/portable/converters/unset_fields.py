@@ -7,27 +7,33 @@ the same at the receiver as at the sender. `written` is the JSON of `value`.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from itertools import chain, repeat
 from typing import Any
 
 from flowctl.portable.converters.differences import (
     SEQUENCES,
     cached,
     field_names,
-    fields_set,
+    fields_sets,
     model_fields,
 )
 from flowctl.portable.formats.dictionaries import DICTS
 from flowctl.portable.formats.type_marks import UNSET, Marked, unset_keys
 
+_WITH_PARTS = frozenset({dict, list, Marked})
+_Group = tuple[list[Any], list[Any]]
+"""Models of one class, and their JSON objects."""
+
 
 def add_marks(value: Any, written: Any) -> None:
     """Add a mark to the JSON object of each model in a value that has unset fields."""
-    for model, members in _models(value, written):
-        given = fields_set(model)
-        keys = _keys(type(model))
-        unset = [key for name, key in keys.items() if name not in given and key in members]
-        if unset:
-            members[UNSET] = unset
+    for models, objects in _models(value, written):
+        keys = _keys(type(models[0]))
+        for given, members in zip(fields_sets(models), objects, strict=True):
+            if given.issuperset(keys):
+                continue
+            if unset := [key for name, key in keys.items() if name not in given and key in members]:
+                members[UNSET] = unset
 
 
 def without_unset_nulls(written: Any) -> Any:
@@ -48,22 +54,27 @@ def without_unset_nulls(written: Any) -> Any:
 
 def restore(value: Any, written: Any) -> None:
     """Make the fields unset that the JSON of a value marks."""
-    for model, members in _models(value, written):
-        unset = unset_keys(members)
-        fields = model_fields(type(model))
-        for name, key in _keys(type(model)).items():
-            if key not in unset:
-                continue
-            fields_set(model).discard(name)
-            if members.get(key) is None and fields[name].default is None:
-                vars(model)[name] = None  # at the sender, no validator has seen the default
+    for models, objects in _models(value, written):
+        fields = model_fields(type(models[0]))
+        keys = _keys(type(models[0])).items()
+        for model, given, members in zip(models, fields_sets(models), objects, strict=True):
+            unset = members.get(UNSET)
+            for name, key in keys if type(unset) is list else ():
+                if key not in unset:
+                    continue
+                given.discard(name)
+                if members.get(key) is None and fields[name].default is None:
+                    vars(model)[name] = None  # at the sender, no validator has seen the default
 
 
-def _models(value: Any, written: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
-    """Yield each model in a value with its JSON object, the inner ones first."""
+def _models(value: Any, written: Any) -> Iterator[_Group]:
+    """Yield the models in a value with their JSON objects, the inner ones first."""
     if type(written) is Marked:
         written = written.value
     if type(written) not in (dict, list):
+        return
+    if type(value) is type(written) is list and len(value) == len(written) > 1:
+        yield from _models_of_all(value, written)
         return
     if "root" in model_fields(type(value)) and getattr(value, "__pydantic_root_model__", False):
         yield from _models(value.root, written)
@@ -71,7 +82,29 @@ def _models(value: Any, written: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
     for part, written_part in _pairs(value, written):
         yield from _models(part, written_part)
     if type(written) is dict and model_fields(type(value)):
-        yield value, written
+        yield [value], [written]
+
+
+def _models_of_all(values: list[Any], written: list[Any]) -> Iterator[_Group]:
+    """Yield the `_models` of many values; a field without parts is skipped for all at once."""
+    kinds = set(map(type, written))
+    if _WITH_PARTS.isdisjoint(kinds):
+        return
+
+    cls, *others = set(map(type, values))
+    is_model = bool(model_fields(cls)) and "root" not in model_fields(cls)
+    are_lists = cls is list and not others and kinds == {list}
+    if are_lists and list(map(len, values)) == list(map(len, written)):
+        flat = (list(chain.from_iterable(side)) for side in (values, written))
+        yield from _models_of_all(*flat)
+    elif is_model and not others and kinds == {dict}:
+        for name, key in _keys(cls).items():
+            parts = list(map(getattr, values, repeat(name), repeat(None)))
+            yield from _models_of_all(parts, list(map(dict.get, written, repeat(key))))
+        yield values, written
+    else:
+        for value, part in zip(values, written, strict=True):
+            yield from _models(value, part)
 
 
 def _pairs(value: Any, written: Any) -> list[tuple[Any, Any]]:

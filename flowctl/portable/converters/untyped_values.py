@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 # A plain send needs none of these. Python 3.11 ignores the list.
-__lazy_modules__ = ["flowctl.portable.formats"]
+__lazy_modules__ = ["flowctl.portable.converters", "flowctl.portable.formats"]
 
 import collections
 import enum
 import math
 import sys
 import typing
-from functools import lru_cache
+from functools import lru_cache, partial
 from importlib import import_module
 from itertools import chain
 from pathlib import Path
 from typing import Any
 
+from flowctl.portable.converters import columns
 from flowctl.portable.converters.collection_types import items_of, members_of
 from flowctl.portable.converters.differences import cached
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, as_subclass, scalar
@@ -28,6 +29,8 @@ from flowctl.portable.formats.unset_marks import has_marks
 
 _UNCHANGED: frozenset[type] = frozenset({str, int, bool, type(None)})
 _SCALARS = _UNCHANGED | {float}
+_JSON = _SCALARS | {dict, list}
+_DEEPEST_COLUMN = 8
 _TUPLES = {"items": [{"type": "tuple"}]}
 _ROWS = (_TUPLES, {**_TUPLES, ANNOTATED: True})
 _TEXT_CLASSES = {
@@ -57,6 +60,34 @@ def _plain(value: Any) -> Any:
     if isinstance(value, (list, tuple, set, frozenset, collections.deque)):
         return _ARRAY.dump(value)
     return _plain_scalar(value)
+
+
+def _plain_column(values: list[Any], depth: int = 0) -> list[Any]:
+    """Return copies of plain JSON values."""
+    classes = set(map(type, values))
+    if not classes <= _JSON or depth > _DEEPEST_COLUMN:
+        raise columns.Irregular
+    if float in classes and not _are_finite([values]):
+        raise columns.Irregular
+
+    copies: dict[type, columns.Convert] = {
+        cls: partial(_plain_collections, cls, depth) for cls in classes - _SCALARS
+    }
+    if not copies:
+        return values
+    return copies[classes.pop()](values) if len(classes) == 1 else columns.by_class(values, copies)
+
+
+def _plain_collections(cls: type, depth: int, values: list[Any]) -> list[Any]:
+    distinct = dict(zip(map(id, values), values, strict=True))
+    if len(distinct) < len(values):  # one that contains itself would multiply at each level
+        parts = columns.flattened(list(distinct.values()), cls)
+        if not _SCALARS.issuperset(map(type, parts)):
+            raise columns.Irregular
+
+    flat = columns.flattened(values, cls)
+    rebuild = columns.as_dicts if cls is dict else columns.as_lists
+    return rebuild(values, flat, _plain_column(flat, depth + 1))
 
 
 def _plain_scalar(value: Any) -> Any:
@@ -103,6 +134,12 @@ def _load_plain(written: Any) -> Any:
     return _restored(written) if has_marks(written) else written
 
 
+def _load_plain_column(written: list[Any]) -> list[Any]:
+    if has_marks(written):
+        raise columns.Irregular
+    return written
+
+
 def _restored(written: Any) -> Any:
     """Return a value without an annotation, with the classes that its marks name."""
     value = written.value if type(written) is Marked else written
@@ -140,10 +177,12 @@ def _restored_scalar(written: Marked) -> Any:
     return as_subclass(value, written.mark)
 
 
-ANY = Converter("Any", _plain, _load_plain, lambda _: {}, _UNCHANGED)
+ANY = Converter(
+    "Any", _plain, _load_plain, lambda _: {}, _UNCHANGED, _plain_column, _load_plain_column
+)
 _OBJECT = members_of(object, ANY, ANY)
 _ARRAY = items_of(object, ANY)
-_MARKED = ANY._replace(load=_restored)
+_MARKED = ANY._replace(load=_restored, load_all=None)
 """For the parts of a value in which `_load_plain` has found a mark."""
 _MARKED_OBJECT = members_of(object, _MARKED, _MARKED)
 _MARKED_ARRAY = items_of(object, _MARKED)

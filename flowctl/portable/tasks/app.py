@@ -316,7 +316,10 @@ class Sender(Composable[P, R]):
     def _request(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> sending.Request:
         task = self._task
         try:
-            return sending.Request(task, task.signature.dump(args, kwargs), **self._send_options())
+            options = self._send_options()
+            # A key compares its arguments with those of other senders, which write bytes as base64.
+            dump = task.signature.dump if options.get("key") else task.signature.dump_with_bytes
+            return sending.Request(task, dump(args, kwargs), **options)
         except Mismatch as error:
             raise TypeError(f"{task.name}(): {error}") from None
 

@@ -504,7 +504,9 @@ def _in_list(result: Converter, on_failure: str) -> Converter:
 
 
 def _as_list(converter: Converter) -> Converter:
-    return converter._replace(name="list", load=lambda value: list(converter.load(value)))
+    return converter._replace(
+        name="list", load=lambda value: list(converter.load(value)), load_all=None
+    )
 
 
 def with_lists(parts: Sequence[Any]) -> tuple[Any, ...]:

@@ -12,6 +12,7 @@ import types
 import typing
 from collections import abc, defaultdict
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from flowctl.portable.converters import unknown_fields
@@ -22,6 +23,7 @@ from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.converters.type_aliases import alias_value, is_alias
 from flowctl.portable.formats.failure_values import Failure
 from flowctl.portable.formats.function_signatures import signature_of
+from flowctl.portable.formats.references import LARGE
 from flowctl.portable.formats.type_marks import split
 from flowctl.portable.tasks.compositions import Composition
 
@@ -33,6 +35,7 @@ _POSITIONAL = (_Parameter.POSITIONAL_ONLY, _Parameter.POSITIONAL_OR_KEYWORD)
 _STREAMS = (abc.Iterable, abc.Iterator, abc.Generator)
 _STREAMS += (abc.AsyncIterable, abc.AsyncIterator, abc.AsyncGenerator)  # type: ignore[assignment]
 _BATCHES = (list, abc.Sequence, abc.Collection, abc.Iterable)
+_BYTES = ("bytes", "bytearray", "bytes | None", "bytearray | None")
 
 
 class Signature:
@@ -94,6 +97,10 @@ class Signature:
         if is_batch:
             self._check_batch(inner)
         self._dumps = self._conversions("dump")
+        self._dumps_with_bytes = self._dumps.copy()
+        for name, dump in self._dumps.items():
+            if self.converters[name].name in _BYTES:
+                self._dumps_with_bytes[name] = partial(_keep_large_bytes, dump)
         self._loads = self._conversions("load")
         self.yields: Converter = ANY
         self.result = self._of_result(declared.return_annotation, inner)
@@ -102,6 +109,10 @@ class Signature:
     def dump(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         """Return the arguments of a call as a JSON object; defaults are left to the receiver."""
         return self._convert(self._by_name(args, kwargs), self._dumps)
+
+    def dump_with_bytes(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+        """Return the same as `dump`, but an argument of large bytes stays bytes, without base64."""
+        return self._convert(self._by_name(args, kwargs), self._dumps_with_bytes)
 
     def _by_name(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         values = {
@@ -212,6 +223,11 @@ class Signature:
         holder = types.SimpleNamespace(__annotations__={"value": annotation})
         hint = hints(holder, self._globals)["value"]
         return _item_of(hint) if self._is_batch else hint
+
+
+def _keep_large_bytes(dump: Callable[[Any], Any], value: Any) -> Any:
+    is_large = type(value) in (bytes, bytearray) and len(value) > LARGE
+    return bytes(value) if is_large else dump(value)
 
 
 def _name_of_kind(parameters: list[inspect.Parameter], kind: object) -> str:

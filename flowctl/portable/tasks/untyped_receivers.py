@@ -56,4 +56,4 @@ def for_untyped_receivers(result: Converter) -> Converter:
                 return marked(untyped, {ANNOTATED: True})
         return written
 
-    return result._replace(dump=dump)
+    return result._replace(dump=dump, dump_all=None)

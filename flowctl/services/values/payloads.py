@@ -9,7 +9,7 @@ import json
 import logging
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput, Malformed, Misconfigured, Refused, StateUnavailable
 from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import ObjectPayload, Payload
+from flowctl.model.calls.messages import ObjectPayload, ParsedPayload, Payload
 from flowctl.model.calls.values import BYTES, JSON, MAX_RESULT, MAX_SENT, Value, unmarked_value
 from flowctl.model.cluster.stored_values import DATABASE
 from flowctl.portable.formats.references import (
@@ -62,6 +62,11 @@ def store_payloads(
     """
     is_needed = cache(lambda: _stores_plain_values(control))
 
+    payloads = [
+        _write(payload, "") if _has_only_large_bytes(payload) and not is_needed() else payload
+        for payload in payloads
+    ]
+
     with tempfile.TemporaryDirectory(prefix="flowctl-") as folder:
         written = [
             _write(payload, folder)
@@ -91,6 +96,21 @@ def store_payloads(
     return written
 
 
+def _has_only_large_bytes(payload: Payload) -> bool:
+    """Return whether arguments would fit into a message, and only bytes among them need a store."""
+    if not isinstance(payload, ObjectPayload) or not isinstance(payload.value, dict):
+        return False
+
+    large = {name: len(part) for name, part in payload.value.items() if type(part) is bytes}
+    if not LARGE < sum(large.values()) <= MAX_SENT * 3 // 4:
+        return False
+
+    with suppress(TypeError):
+        json.dumps([part for name, part in payload.value.items() if name not in large])
+        return True
+    return False
+
+
 def _put(control: Control, url: str, network: str, file: Path) -> None:
     try:
         transfers.put(control, url, network, file)
@@ -117,6 +137,8 @@ def _write(payload: Payload, folder: str) -> Payload:
     try:
         if isinstance(payload, ObjectPayload):
             body = writer.dump(payload.value)
+        elif isinstance(payload, ParsedPayload):
+            body = writer.dump(payload.value, payload.body)
         elif kind in (JSON, ARGUMENTS):
             with keeping_digits():
                 value = json.loads(payload.body, parse_float=fraction_reader())
