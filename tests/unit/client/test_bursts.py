@@ -68,10 +68,10 @@ def test_each_call_has_its_socket_and_its_value(
         return publish(self, batch)
 
     monkeypatch.setattr(broker, "publish_soon", note)
-    wanted = [(f"p.{name}", n) for n in range(6) for name in "fg"]
-    handles = at_once(*(shop.p[name[-1]].asend(n) for name, n in wanted))
+    sends = [(f"p.{name}", n) for n in range(6) for name in "fg"]
+    handles = at_once(*(shop.p[name[-1]].asend(n) for name, n in sends))
 
-    assert [queued_as(shop, handle) for handle in handles] == wanted
+    assert [queued_as(shop, handle) for handle in handles] == sends
     assert sorted(batches) == [1, 1, 5, 5]
 
 
