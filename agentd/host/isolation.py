@@ -188,8 +188,8 @@ class Isolation:
             raise Denied(
                 f"the cluster has {'several apps' if has_others else 'accounts'}, "
                 f"but on this host {self.describe()}",
-                remedy="run the agent as a service (flowctl host install), or on Linux 5.13 or "
-                "newer with Landlock",
+                remedy="run the agent as a service (flowctl host install HOST), or on Linux 5.13 "
+                "or newer with Landlock",
             )
 
     def _record(self, control: Control, network: str, app: str) -> AppRecord:
@@ -222,7 +222,7 @@ class Isolation:
         if self.obstacle:
             raise Denied(
                 f'app_users: the agent cannot run code as "{name}": {self.obstacle}',
-                remedy="run it as a service (flowctl host install), or remove the entry",
+                remedy="run it as a service (flowctl host install HOST), or remove the entry",
             )
 
         groups = tuple(os.getgrouplist(account.name, account.gid))

@@ -13,10 +13,9 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.tag_requests import TagAction, TagRequest
 from flowctl.model.cluster.access import Right, Role
 from flowctl.model.ids import CallId
-from flowctl.services.calls import cancellations
+from flowctl.services.calls import cancellations, restarts
 from flowctl.services.control import Control
 from flowctl.services.records import input_search
-from flowctl.services.repairs import restarts
 from flowctl.services.runs import tag_requests, tagged_cancellations, tagged_deletions
 from flowctl.services.runs.request_passes import RequestPasses
 from flowctl.state.store import Store
@@ -72,7 +71,7 @@ def test_operators_and_agents_restart_a_key_but_callers_do_not(team: Team, flow:
     for number, (role, fields) in enumerate(accounts):
         first = CallId(provision.options(key=str(number)).send("a").id)
         with logged_in(team, flow, role, **fields) as control:
-            planned = restarts.plan(control, [first])
+            planned = restarts.plan_canvases(control, [first]).keys
             starts = {planned.successors[first]: "tasks.provision"}
             ((second,), _) = control.store.traffic.restarts.replace("tenants", planned, starts, 0.0)
         assert provision.handle(key=str(number)).id == second != first
@@ -81,7 +80,7 @@ def test_operators_and_agents_restart_a_key_but_callers_do_not(team: Team, flow:
         logged_in(team, flow, Role.CALLER, networks=("tenants",), sockets=sockets) as control,
         pytest.raises(Denied, match="may only call"),
     ):
-        restarts.plan(control, [first])
+        restarts.plan_canvases(control, [first])
 
 
 def test_an_operator_removes_a_tenant_and_others_may_not(team: Team, flow: LocalFlow) -> None:

@@ -6,6 +6,7 @@ import json
 import os
 import sys
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from flowctl.model.networks.flow import Source, SourceKind
 from tests.support import executor_harness
 from tests.support.agent_transcript import make_assignment
 from tests.support.flows import item, route
+from tests.support.inbox import until
 from tests.support.needs import need
 
 SUBREAPER = 36
@@ -106,6 +108,10 @@ class Stand(executor_harness.Stand):
 Start = Callable[..., Stand]
 
 
+def _have_ended(token: str) -> bool:
+    return not any(is_marked(entry.pid, token) for entry in procfs.process_table())
+
+
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Start]:
     stands: list[Stand] = []
@@ -118,7 +124,6 @@ def start(tmp_path: Path) -> Iterator[Start]:
     yield make
     for stand in stands:
         stand.crew.close()
-        token = stand.identity.token
-        assert [entry for entry in procfs.process_table() if is_marked(entry.pid, token)] == []
+        until(partial(_have_ended, stand.identity.token), "its killed processes are gone")
     ctypes.CDLL(None).prctl(SUBREAPER, 0, 0, 0, 0)
     reap_orphans(())

@@ -8,8 +8,8 @@ from agentd.runtime.values import Fault
 
 CALL = {
     "id": "0" * 32,
-    "task": "add",
-    "context": {"socket": "celery.add", "run_id": "0" * 32, "call_id": "0" * 32},
+    "task": "add_one",
+    "context": {"socket": "celery.add_one", "run_id": "0" * 32, "call_id": "0" * 32},
 }
 
 
@@ -20,8 +20,8 @@ def add(amount: int) -> int:
 def arguments_of(entry: dict[str, object], accepted: list[str]) -> dict[str, int]:
     app = Celery("shop", set_as_current=False)
     app.conf.accept_content = accepted
-    app.task(name="add", shared=False)(add)
-    value = {"amount": 1, "$celery": {"task": "add", **entry}}
+    app.task(name="add_one", shared=False)(add)
+    value = {"amount": 1, "$celery": {"task": "add_one", **entry}}
     return request_of(value, CALL, b"", app, "host").kwargs
 
 

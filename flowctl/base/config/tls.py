@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 UNVERIFIED = frozenset({"verify_none", "none", "cert_none"})
 """The values with which the URL of a broker declines verification."""
 DATABASE_REMEDY = (
-    "flowctl requires verified TLS from other hosts: add sslrootcert=FILE to the URL for a private "
+    "servers on other hosts need verified TLS: add sslrootcert=FILE to the URL for a private "
     "authority, or sslmode=prefer to do without"
 )
 

@@ -83,8 +83,8 @@ def is_hidden(name: str, value: str) -> bool:
 def hidden_command(command: str) -> str:
     """Return a command line without the secrets in its words `NAME=VALUE`.
 
-    >>> hidden_command("flowctl update --env API_TOKEN=abcd '--env=PASSWORD=a b c' --env A=1234")
-    "flowctl update --env 'API_TOKEN=***' '--env=PASSWORD=***' --env A=1234"
+    >>> hidden_command("update --env API_TOKEN=abcd '--env=PASSWORD=a b c' --env A=1234")
+    "update --env 'API_TOKEN=***' '--env=PASSWORD=***' --env A=1234"
     """
     if "=" not in command:
         return command

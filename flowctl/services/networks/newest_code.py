@@ -38,7 +38,7 @@ def require(control: Control, queues: Collection[QueueName]) -> None:
     except TimedOut:
         raise Refused(
             f"{outdated} has not loaded its latest release, so old code would get the retry",
-            remedy=f"flowctl why {outdated}; retry when the release runs, or after flowctl restore",
+            remedy=f"flowctl why {outdated}; retry when the release runs, or after a rollback",
         ) from None
 
 
