@@ -62,6 +62,8 @@ class LocalScheduler:
         now = self._control.clock.now()
         self._cron.check_runs()
         self._cron.fire(now)
+        while self._cron.can_release:
+            self._cron.fire(now)
         return self._cron.seconds_to_due_time(now)
 
     def _end_overdue_values(self, model: CachedFlows) -> float:

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from flowctl.authoring.decorators import PLUGS, Edge
+from flowctl.authoring.period_parameters import check_period_parameter
 from flowctl.authoring.schema_fit import Schema, obstacle
 from flowctl.authoring.triggers import plug_keys
 from flowctl.authoring.values import (
@@ -163,6 +164,8 @@ def _socket_entry(app: App, task: Task[..., Any]) -> DecoratedFunction:
     _check_task(task, lambda: task.signature)
     edges = tuple(getattr(task, PLUGS, ()))
     keys = task.recipe_keys
+    if "period" in keys:
+        check_period_parameter(task)
     if "after" in keys:
         keys = {**keys, "after": _upstream_names(app, keys["after"])}
     return DecoratedFunction(task.name, _function_name(app, task), task, keys, edges)

@@ -67,7 +67,8 @@ class RunClient:
         task = self._app.tasks.get(listed.socket)
         handle = task.handle(listed.id) if task else self._untyped_handle(listed.id)
         tags = tuple(f"{tag.name}={tag.value}" for tag in listed.tags)
-        return Run(listed.id, listed.task, str(listed.status), tags, listed.began_at, handle)
+        status = str(listed.status)
+        return Run(listed.id, listed.task, status, tags, listed.began_at, handle, listed.due)
 
     def cancel_runs(self, tags: Tags, force: bool) -> list[str]:
         """Cancel the tagged work, and return the IDs of its runs."""

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import date, datetime
 from functools import partial
 from typing import Any, Literal, NamedTuple, Self
 
@@ -305,18 +305,23 @@ class Socket(PatternPart):
         """Return the calls that wait for a decision at this approval, oldest first."""
         return approvals_of(self._session, self._find(), limit, partial(Handle, self._session))
 
-    def backfill(self, start: datetime | str, end: datetime | str = "") -> list[datetime]:
-        """Run the due times of the schedule from `start` to `end` that have not run; return them.
+    def backfill(
+        self, start: date | str, end: date | str = "", *, at_once: int | None = None
+    ) -> list[datetime]:
+        """Run the due times from `start` to `end` that are missing or have failed; return them.
 
-        `end` is now by default. Times without an offset are in the time zone of the schedule.
+        `end` is now by default. Times without an offset are in the time zone of the schedule. With
+        `period`, both name periods, and the result has their starts. `at_once` limits open runs.
 
         Raises:
             InvalidInput: the socket has no schedule, or the range is invalid or too long.
-            Refused: another user locked the processor, or the range begins before the runs that
-                are remembered.
+            Refused: another user locked the processor.
         """
+        control = self._session.control
         address = self._session.address(self._name)
-        return backfills.request(self._session.control, address, str(start), str(end)).due
+        planned = backfills.plan(control, address, str(start), str(end), at_once=at_once or 0)
+        backfills.submit(control, planned)
+        return planned.times
 
     def _stream(self, values: Iterable[object], ahead: int) -> Iterator[Handle]:
         self._refuse_chosen("a map", "give the timeout to map(), or use send_many()")

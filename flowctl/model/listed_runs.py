@@ -15,6 +15,8 @@ class ListedRun(RunRow, frozen=True):
 
     task: str = ""
     """The short name of its first socket."""
+    due: str | None = None
+    """The period or the due time for which it runs."""
     tags: tuple[Tag, ...] = ()
     parts: Mapping[str, Parts] = {}
     """By socket."""

@@ -1,6 +1,6 @@
 """Which due times of a schedule run now, wait or are skipped, by its `overlap`.
 
-Due times in the past are backfilled on request or by `catchup: all`.
+`Fire.backfill` marks those that `catchup: all` makes up for; requested backfills do not pass here.
 """
 
 from collections.abc import Sequence

@@ -5,6 +5,9 @@ skipped by a clock change is due right after the gap, one that occurs twice is d
 
 `after` is the last due time that was processed, or else the start of the schedule. The intervals of
 `every` count from it.
+
+With `period`, each period has at most one due time: the first time of `cron` at which it is the
+last complete one, or without `cron` its end.
 """
 
 from collections.abc import Iterator, Sequence
@@ -18,7 +21,8 @@ from msgspec import Struct
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import Due
 from flowctl.model.networks.cron import needs_both_days, standard_cron
-from flowctl.model.networks.schedule import Catchup, Schedule
+from flowctl.model.networks.periods import Period
+from flowctl.model.networks.schedule import Catchup, PeriodSize, Schedule
 
 TOLERANCE = timedelta(seconds=30)
 """A due time is not missed within this time, which covers a change of leaders."""
@@ -154,6 +158,8 @@ def _until(schedule: Schedule, after: datetime, end: datetime) -> Iterator[datet
 
 def _previous(schedule: Schedule, end: datetime) -> datetime | None:
     """Return the approximate last due time of a cron schedule up to `end`, if there is one."""
+    if schedule.period:
+        return Period.containing(schedule.period, end, zone_of(schedule)).start
     if not schedule.cron:
         return None
     due = next(_cron(schedule, end + _INSTANT, reverse=True), None)
@@ -162,11 +168,22 @@ def _previous(schedule: Schedule, end: datetime) -> datetime | None:
 
 def _dues(schedule: Schedule, anchor: datetime, since: datetime) -> Iterator[datetime]:
     """Yield the due times after `since`; those of `every` are aligned to `anchor`."""
+    if schedule.period:
+        return _period_dues(schedule, schedule.period, since)
     if schedule.cron:
         return _cron_dues(schedule, since)
     if schedule.every > 0:
         return _interval_dues(timedelta(seconds=schedule.every), anchor, since)
     return _single_due(schedule, since)
+
+
+def _period_dues(schedule: Schedule, size: PeriodSize, since: datetime) -> Iterator[datetime]:
+    zone = zone_of(schedule)
+    end = Period.containing(size, since, zone).start
+    while due := next(_cron_dues(schedule, end - _INSTANT), None) if schedule.cron else end:
+        if due > since:
+            yield due
+        end = Period.containing(size, due, zone).end
 
 
 def _cron_dues(schedule: Schedule, since: datetime) -> Iterator[datetime]:

@@ -73,6 +73,7 @@ lazy from flowctl.state.db.network_scope import ScopedDatabase
 lazy from flowctl.state.disk_space import DiskSpace
 lazy from flowctl.state.fleet.backfills import Backfills
 lazy from flowctl.state.fleet.due_records import DueRecords
+lazy from flowctl.state.fleet.due_steps import DueSteps
 lazy from flowctl.state.fleet.fleet import Fleets
 lazy from flowctl.state.fleet.hosts import Hosts
 lazy from flowctl.state.fleet.schedulers import Schedulers
@@ -310,6 +311,8 @@ class Store:
     """Lease of the leader, fired schedules, samples."""
     due_records = _repository(lambda: DueRecords)
     """The outcome of each due time or period."""
+    due_steps = _repository(lambda: DueSteps)
+    """The tasks in the run of a due time."""
     backfills = _repository(lambda: Backfills)
     """Requests to run past due times."""
     journal = _repository(lambda: Journal)

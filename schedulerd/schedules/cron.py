@@ -2,8 +2,9 @@
 
 The database records what fired: each due time is written together with its message and the new
 position of its schedule in one transaction, checked against the leader's term. The message is
-published from the outbox. Due times that wait, for the previous run or as part of a backfill, are
-recorded without a message.
+published from the outbox. Due times that wait, for the previous run or to be caught up, are
+recorded without a message. After what is due, the leader records the outcomes of runs
+(`open_runs.py`), and fills the free places of backfills (`backfills.py`).
 
 The leader reads only the schedules that are due, and keeps only the waiting due times in memory.
 """
@@ -28,7 +29,9 @@ from flowctl.planning.schedule import AT_ONCE, TOLERANCE
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
 from schedulerd.queues.outbox import publish
+from schedulerd.schedules.backfills import Releases
 from schedulerd.schedules.declared import DeclaredSchedules
+from schedulerd.schedules.open_runs import OpenDueRuns
 from schedulerd.schedules.overlap import ScheduledRuns
 from schedulerd.schedules.steps import plan_hold, plan_step, skipped
 
@@ -75,6 +78,8 @@ class Cron:
         """The sockets whose processors are requested to run."""
         self._waiting: dict[QueueName, _Waiting] = {}
         self._runs = ScheduledRuns(control)
+        self._open = OpenDueRuns(control)
+        self._releases = Releases(control, term)
         self._next_check: datetime | None = None
         self._backlog: _Backlog | None = None
         self._latest: datetime | None = None
@@ -101,37 +106,55 @@ class Cron:
         self._latest = max(self._latest, now)
 
         self.check_runs(self._control.clock.monotonic())
-        chosen = self._read_batch(now)
-        if not chosen:
-            return 0
-
         try:
-            calls = self._advance(chosen, now, queued_at)
+            chosen = self._read_batch(now)
+            calls = self._advance(chosen, now, queued_at) if chosen else 0
+            if chosen:  # such as a run-time schedule that was resumed
+                self._releases.note_change()
+            calls += self._continue_records(now)
         except BaseException:
             # Only the database knows what was written.
             self._revision = -1
             self._runs = ScheduledRuns(self._control)
             raise
 
-        if self.seconds_to_due_time(now) <= 0:
+        if chosen and self.seconds_to_due_time(now) <= 0:
             self._backlog = _Backlog(queued_at, now)
         return calls
+
+    def _continue_records(self, now: datetime) -> int:
+        """Record the outcomes of ended runs, release backfills, and return their new records."""
+        if self._open.is_due:
+            self._open.check()
+            self._releases.note_change()  # also if the retention has recorded the outcomes
+        if released := self._releases.run(self._served, now):
+            self._open.expect()
+        return released
 
     def rest(self, now: datetime) -> float:
         """Return the seconds until the next due time or check of a run, as far as it is known."""
         waits = [LONGEST, self.seconds_to_due_time(now)]
+        waits.append(self._open.check_at - self._control.clock.monotonic())
         if self._runs.holding:
             waits.append(self._runs.check_at - self._control.clock.monotonic())
-        return SHORTEST if any(self._ready()) else max(min(waits), SHORTEST)
+        is_ready = self._releases.is_due or any(self._ready())
+        return SHORTEST if is_ready else max(min(waits), SHORTEST)
 
     def seconds_to_due_time(self, now: datetime) -> float:
         """Return the seconds until the next due time of any schedule; infinity if there is none."""
         return (self._next_check - now).total_seconds() if self._next_check else inf
 
+    @property
+    def can_release(self) -> bool:
+        """Whether a further call of `fire` may release due times of a backfill."""
+        return self._releases.is_due
+
     def check_runs(self, moment: float = inf) -> None:
         """Find out which awaited runs have ended, if that check is due at a monotonic time."""
         if self._runs.holding and self._runs.check_at <= moment:
             self._runs.check()
+        if moment == inf:
+            self._open.hurry()
 
     def _ready(self) -> Iterator[QueueName]:
         """Yield the schedules that can send a waiting due time, as far as it is known."""
@@ -192,6 +215,8 @@ class Cron:
         self._next_check = self._schedules.next_check()
         if any(step.fires for step in steps):
             failpoints.reach("scheduler.fired")
+        if calls:
+            self._open.expect()
         if messages:
             publish(self._control, messages)
         return calls
@@ -222,7 +247,7 @@ class Cron:
             self._runs.holding[name] = holding
 
     def _follow(self, model: CachedFlows, now: datetime) -> None:
-        """Take over a change of the desired state, or a backfill."""
+        """Take over a change of the desired state, a backfill, or the repair of a run."""
         if self._declared.copy(model.sockets, now):
             self._latest = None
 
@@ -240,6 +265,9 @@ class Cron:
             self._schedules.release(socket)
 
         self._read_waiting({socket.queue for socket in model.sockets})
+        self._open.expect()
+        self._open.hurry()
+        self._releases.expect()
         self._revision = model.revision
 
     def _read_waiting(self, sockets: Collection[QueueName]) -> None:

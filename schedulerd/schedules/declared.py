@@ -37,8 +37,9 @@ class DeclaredSchedules:
         copied = self._copied or {}
         changed = {name: new for name, new in declared.items() if new != copied.get(name)}
         # A leader of an earlier release may have fired without the table, so a new leader takes
-        # no position from there.
-        present = self._store.schedules.named(changed.keys() & copied.keys())
+        # no position from there. The records of periods have none, since sends also write them.
+        with_period = {name for name, (schedule, _) in changed.items() if schedule.period}
+        present = self._store.schedules.named(changed.keys() & copied.keys() | with_period)
         rows = [
             replace(self._row(name, *new, present.get(name)), check_at=now)
             for name, new in changed.items()
@@ -53,6 +54,14 @@ class DeclaredSchedules:
     ) -> StoredSchedule:
         if old and old.timed_at == timed_at and schedule.has_times_of(old.schedule):
             return replace(old, schedule=schedule)
+        if schedule.period:
+            # A new time must not pass over a period, and the records keep it from repeating one.
+            runs_on = old and old.schedule.period is schedule.period and not old.schedule.paused
+            position = min(old.handled_until, timed_at) if old and runs_on else timed_at
+            return StoredSchedule(
+                socket=name, schedule=schedule, timed_at=timed_at, handled_until=position
+            )
+
         # Not from now: a time may have been due between the change and this check.
         last = self._store.scheduling.last_fire(name)
         return StoredSchedule(

@@ -7,30 +7,35 @@ ended (`plan_step`).
 
 from collections.abc import Sequence
 from datetime import datetime, timedelta
+from itertools import islice
 
 from msgspec.structs import replace
 
-from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import Message, Outgoing, SendOptions
-from flowctl.model.calls.values import JSON, Value
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.cluster.due_records import MOST_SKIPS_RECORDED
 from flowctl.model.cluster.reports import Fire
 from flowctl.model.cluster.schedule_steps import ScheduleStep
 from flowctl.model.ids import CallId, fire_call_id
 from flowctl.model.networks.schedule import Catchup
 from flowctl.model.networks.stored_schedules import StoredSchedule
+from flowctl.planning.due_runs import first_message
 from flowctl.planning.overlap import decide_overlap
+from flowctl.planning.periods import due_time, last_complete
 from flowctl.planning.schedule import (
     AT_ONCE,
     MissedTimes,
-    due_in_zone,
     missed_times,
     next_due,
+    times_between,
     times_to_fire,
     zone_of,
 )
 
 RECORD_MISSED_AFTER = timedelta(seconds=5)
 """Skipped runs are recorded if the oldest was due more than this many seconds ago."""
+_ALERTS_FOR = 7
+"""A skipped time raises an alert for so many intervals of its schedule, within these limits."""
+_SHORTEST_ALERT, _LONGEST_ALERT = timedelta(minutes=15), timedelta(days=7)
 Fired = tuple[Fire, Outgoing | None]
 """A due time to record, and its message if it runs now."""
 
@@ -70,7 +75,7 @@ def plan_step(
         *(_with_message(fire, stored, now) for fire in send),
     ]
 
-    handled_until = decided[-1][0].due_at if decided else stored.handled_until
+    handled_until = due_time(schedule, decided[-1][0].due_at) if decided else stored.handled_until
     # A long list of missed times is fired in parts.
     since = handled_until if len(decided) >= AT_ONCE else max(handled_until, now)
     step = ScheduleStep(
@@ -101,11 +106,14 @@ def skipped(fires: Sequence[Fire], reason: str) -> list[Fired]:
         return []
     sentence = _sentence(MissedTimes(fires[0].due_at, fires[-1].due_at, len(fires)), reason)
     first = replace(fires[0], missed="; ".join(filter(None, (fires[0].missed, sentence))))
-    return [(replace(fire, waiting_since=None), None) for fire in (first, *fires[1:])]
+    return [(replace(one, waiting_since=None, reason=reason), None) for one in (first, *fires[1:])]
 
 
 def _drop_paused(stored: StoredSchedule, waiting: Sequence[Fire]) -> tuple[list[Fired], list[Fire]]:
-    """Skip what waited when the schedule was paused, and return the rest: a later backfill."""
+    """Skip what waited when the schedule was paused, and return the rest.
+
+    Those are the times of a later backfill that an earlier release has requested.
+    """
 
     def stays(fire: Fire) -> bool:
         is_later = fire.waiting_since is not None and fire.waiting_since >= stored.timed_at
@@ -133,19 +141,39 @@ def _decide(stored: StoredSchedule, now: datetime, queued_at: datetime) -> list[
         and now - due_times[0] > RECORD_MISSED_AFTER
     )
 
-    blank = Fire(socket=stored.fire_name, due_at=now, call_id=CallId(""))
-    fires = [(replace(blank, due_at=due, backfill=is_late), True) for due in due_times]
+    fires = [(replace(_fire_at(stored, due), backfill=is_late), True) for due in due_times]
     if left_out is None:
         return fires
 
-    if not fires:
-        fires = [(replace(blank, due_at=left_out.last), False)]
     # A schedule that is faster than this scheduler skips times at every check.
-    if now - left_out.first > RECORD_MISSED_AFTER:
-        fire, is_due = fires[0]
-        missed = _sentence(left_out, f"catchup: {schedule.catchup}")
-        fires[0] = replace(fire, missed=missed), is_due
-    return fires
+    if now - left_out.first <= RECORD_MISSED_AFTER:
+        return fires or [(_fire_at(stored, left_out.last), False)]
+    return [*((fire, False) for fire in _left_out(stored, left_out, now)), *fires]
+
+
+def _fire_at(stored: StoredSchedule, due: datetime) -> Fire:
+    fire = Fire(socket=stored.fire_name, due_at=due, call_id=CallId(""))
+    if not stored.schedule.period:
+        return fire
+    period = last_complete(stored.schedule, due)
+    return replace(fire, due_at=period.key, period=period.label)
+
+
+def _left_out(stored: StoredSchedule, left_out: MissedTimes, now: datetime) -> list[Fire]:
+    """Return the records of the first and the last times that `catchup` omits."""
+    schedule = stored.schedule
+    reason = f"catchup: {schedule.catchup}"
+    every = times_between(schedule, stored.handled_until, left_out.first, left_out.last)
+    first_ones = islice(every, 0 if stored.key else MOST_SKIPS_RECORDED - 1)
+
+    following = next_due(schedule, left_out.last)
+    span = _ALERTS_FOR * (following - left_out.last) if following else _LONGEST_ALERT
+    until = now + min(max(span, _SHORTEST_ALERT), _LONGEST_ALERT)
+    fires = [
+        replace(_fire_at(stored, due), reason=reason, alert_until=until)
+        for due in dict.fromkeys([*first_ones, left_out.last])
+    ]
+    return [replace(fires[0], missed=_sentence(left_out, reason)), *fires[1:]]
 
 
 def _sentence(left_out: MissedTimes, reason: str) -> str:
@@ -159,16 +187,12 @@ def _sentence(left_out: MissedTimes, reason: str) -> str:
 
 
 def _with_message(fire: Fire, stored: StoredSchedule, now: datetime) -> Fired:
-    # A backfill may repeat a due time whose call was cancelled, so its call needs another ID.
+    if stored.schedule.after:
+        return replace(fire, is_blocked=True, waiting_since=None), None
+
+    # An earlier release may have queued a due time whose call was cancelled; it needs another ID.
     times = filter(None, (fire.due_at, fire.waiting_since))
     call_id = fire_call_id(fire.socket, " ".join(time.isoformat() for time in times))
-    options = SendOptions(
-        scheduled=True,
-        schedule_id=stored.id if stored.key else "",
-        tags=stored.tags,
-    ).with_due(due_in_zone(stored.schedule, fire.due_at))
-    value = Value(stored.schedule.payload.encode(), ARGUMENTS if stored.key else JSON)
-    sent_at = now if fire.waiting_since else fire.due_at
-    message = Message.first(call_id, value, options, sent_at=sent_at)
+    sent_at = now if fire.waiting_since else due_time(stored.schedule, fire.due_at)
     sent = replace(fire, call_id=call_id, sent_at=now, waiting_since=None)
-    return sent, Outgoing(queue=stored.socket, message=message)
+    return sent, first_message(stored, fire.due_at, call_id, sent_at)

@@ -15,6 +15,7 @@ from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.cluster.alerts import CHANGE, Alert
+from flowctl.model.cluster.due_records import Backfill
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.cluster.reports import Fire, Sample, WorkerBeat
 from flowctl.model.cluster.requests import RequestKind
@@ -151,9 +152,13 @@ def lead(store: Store) -> None:
 
 def backfill(store: Store) -> None:
     due = stores.NOON - timedelta(days=next(_NUMBERS))
-    for _ in range(2):  # the second time changes the row
-        store.scheduling.backfill("shop.parse.tick", [due])
-    assert store.scheduling.covered_times("shop.parse.tick", due, due) == [due]
+    request = Backfill(
+        id=fresh(), socket="shop.parse.tick", total=1, at_once=1, requested_at=due, resumed_at=due
+    )
+    store.backfills.add(request, [due])
+    store.backfills.pause([request.id], paused=True)
+    assert store.backfills.times(request.id) == [due]
+    store.backfills.cancel([request.id])
 
 
 def add_token(store: Store) -> None:

@@ -76,7 +76,7 @@ def test_no_sender_changes_a_declared_schedule(team: Team, acting, name: str) ->
     team.owner.schedules.declare([declared], [declared.socket], term=0)
     assert team.sql(name, "UPDATE schedule SET paused = TRUE RETURNING id") == []
     assert team.sql(name, "DELETE FROM schedule RETURNING id") == []
-    team.owner.scheduling.backfill(declared.socket, [stores.NOON])
+    stores.wait_for_overlap(team.owner, declared.socket, [stores.NOON])
     assert team.sql(name, "DELETE FROM fire RETURNING schedule_id") == []
     assert len(team.sql(OWNER, "DELETE FROM fire RETURNING due_at")) == 1
 

@@ -195,7 +195,7 @@ def test_a_restored_backup_continues_where_it_was_made(control) -> None:
     backups.restore(control, file, "backup", replace=True, report=backups.ignore_progress)
     assert control.store.schedules.find(ScheduleFilter()) == saved
     assert fire(control, lead(control), 120) == 2
-    assert backfills.request(control, "report:acme", "150s").covered == 3
+    assert sum(backfills.plan(control, "report:acme", "150s").staying.values()) == 3
 
 
 @pytest.mark.parametrize("is_move", [False, True])
@@ -270,9 +270,9 @@ def test_the_commands_take_a_key(control) -> None:
     save(control, "a/b:c", cron="0 * * * *", every=0)
     cron = lead(control)
     address = "shop/tasks.report:a/b:c"
-    assert len(backfills.request(control, address, "2h").due) == 3
+    assert backfills.submit(control, backfills.plan(control, address, "2h")).total == 3
     assert fire(control, cron) == 3
-    assert backfills.request(control, address, "2h").covered == 3
+    assert sum(backfills.plan(control, address, "2h").staying.values()) == 3
     schedules.fire(control, address)
     row = schedules.put(control, address, None, payload='{"tenant": "new"}', timezone="Asia/Tokyo")
     assert (row.tags, row.schedule.cron) == (("tenant=a/b:c",), "0 * * * *")
@@ -329,7 +329,7 @@ def test_schedules_follow_a_move_and_renamings(control) -> None:
     assert fire(control, cron, 60) == 1
     assert tenants(control, "saas.slow.report") == ["acme"]
     assert keyed_schedules.present_network(control, "shop") == "saas"
-    assert backfills.request(control, "report:acme", "90s").covered == 2
+    assert sum(backfills.plan(control, "report:acme", "90s").staying.values()) == 2
 
 
 def test_a_removed_task_strands_its_schedules_until_it_returns(control) -> None:

@@ -47,7 +47,7 @@ from flowctl.state.db.drivers import Mode
 from flowctl.state.networks.name_changes import socket_names
 from flowctl.state.store import open_store
 from tests.support import stores
-from tests.support.stores import apply, outgoing, processor
+from tests.support.stores import apply, outgoing, processor, wait_for_overlap
 
 
 @pytest.fixture
@@ -230,7 +230,7 @@ def test_a_move_does_not_separate_gathered_values(control: Control, shop: str) -
 
 def test_only_a_socket_that_returns_continues_its_due_times(control: Control, shop: str) -> None:
     scheduling, socket = control.store.scheduling, f"{shop}.tasks.pay"
-    scheduling.backfill(socket, [control.clock.now()])
+    wait_for_overlap(control.store, socket, [control.clock.now()])
     list(deletions.prepare(control, "processor", f"{shop}/tasks", force=True).carry_out())
     undo.undo(control)
     assert [fire.socket for fire in scheduling.waiting_fires()] == [socket]
@@ -242,8 +242,8 @@ def test_only_a_socket_that_returns_continues_its_due_times(control: Control, sh
 def test_a_renamed_socket_inherits_no_due_times(control: Control, shop: str) -> None:
     scheduling, now = control.store.scheduling, control.clock.now()
     for socket in ("tasks.pay", "bank.pay"):
-        scheduling.backfill(f"{shop}.{socket}", [now])
-    scheduling.backfill(f"{shop}.bank.pay", [now - timedelta(days=1)])
+        wait_for_overlap(control.store, f"{shop}.{socket}", [now])
+    wait_for_overlap(control.store, f"{shop}.bank.pay", [now - timedelta(days=1)])
     renaming.rename_processor(control, f"{shop}/tasks", "bank")
     assert [fire.socket for fire in scheduling.waiting_fires()] == [f"{shop}.bank.pay"]
 

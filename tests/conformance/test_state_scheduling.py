@@ -15,7 +15,7 @@ from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
 from tests.support.inbox import TIMEOUT
-from tests.support.stores import NOON, apply, call, outgoing, processor
+from tests.support.stores import NOON, apply, call, outgoing, processor, wait_for_overlap
 
 LATER = NOON + timedelta(days=300)
 
@@ -104,14 +104,14 @@ def test_a_due_time_is_fired_once(store: Store) -> None:
 def test_a_waiting_due_time_is_sent_once_and_does_not_expire(store: Store) -> None:
     apply(store, NetworkSpec(name="shop", processors=(processor("parse", "tick"),)))
     scheduling, first = store.scheduling, fire(1)
-    scheduling.backfill(first.socket, [first.due_at, fire(2).due_at])
+    wait_for_overlap(store, first.socket, [first.due_at, fire(2).due_at])
     assert scheduling.expire(LATER) == 0
     assert [found.backfill for found in scheduling.waiting_fires()] == [True, True]
     assert scheduling.last_fire(first.socket, called=True) is None
     assert [scheduling.fire([(first, outgoing("f1"))], term=None) for _ in range(2)] == [1, 0]
     assert [found.due_at for found in scheduling.waiting_fires()] == [fire(2).due_at]
     assert scheduling.last_fire(first.socket, called=True) == first.due_at
-    assert scheduling.fire_of(first.call_id) == first
+    assert store.due_records.of_runs([first.call_id])[first.call_id].due_at == first.due_at
 
 
 def test_a_deposed_leader_fires_nothing(store: Store) -> None:

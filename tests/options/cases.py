@@ -197,6 +197,8 @@ LINES = (
     "schedule set shop/price.tick --at 2031-01-01T00:00",
     *(f"schedule {verb} shop/price.tick" for verb in ("rm", "pause", "resume", "fire")),
     "schedule backfill shop/price.tick --from 5h --to 2h",
+    "schedule backfill shop/price.tick --from 5h --at-once 2 --dry-run",
+    *(f"schedule backfill shop/price.tick --{verb}" for verb in ("pause", "resume", "cancel")),
     "task ls",
     "task functions code.py",
     "task code shop/price.do",

@@ -17,7 +17,7 @@ from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.fleet import Agent, Resources
-from flowctl.model.cluster.reports import AgentBeat
+from flowctl.model.cluster.reports import AgentBeat, Fire
 from flowctl.model.cluster.requests import Request, RequestKind
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.networks.flow import (
@@ -149,6 +149,15 @@ def beat(store: Store, name: str, *, slots: int = 4, **fields: Any) -> Agent:
         "status": AgentStatus.RUNNING,
     }
     return store.fleet.beat(AgentBeat(**values | fields))
+
+
+def wait_for_overlap(store: Store, socket: str, due_times: list[datetime]) -> None:
+    """Record due times that wait for the previous run."""
+    fires = [
+        Fire(socket=socket, due_at=due, call_id="", waiting_since=due, backfill=True)
+        for due in due_times
+    ]
+    store.scheduling.fire([(fire, None) for fire in fires], term=None)
 
 
 def call(id_: str, **fields: Any) -> Call:

@@ -155,6 +155,8 @@ class ActiveCall(Struct):
     """Its start is recorded as that of a suspect, or is about to be."""
     starts_once: bool = False
     """Its socket has `at_most_once`: its start is stored first (`commit/single_starts.py`)."""
+    has_period: bool = False
+    """Its socket has `period`, whose record it enters first (`commit/period_claims.py`)."""
     start_token: str = ""
     """Identifies that start; set when an executor is free for it."""
     is_given_up: bool = False
@@ -230,7 +232,9 @@ class ActiveCall(Struct):
         A call that needs a query before its start for another reason counts, too.
         """
         message = self.message
-        if self.redelivered or self.starts_once or (message.scheduled and self.needs_its_schedule):
+        if self.redelivered or self.starts_once or self.has_period:
+            return True
+        if message.scheduled and self.needs_its_schedule:
             return True
         is_repeat = message.again or message.keyed or message.reason != ""
         return (is_repeat or message.content_type == ABSENT) and self.place is None
@@ -424,6 +428,8 @@ def active_call_of(delivery: Delivery, route: CallRoute, received_at: datetime) 
     spec = route.socket.spec
     call.hides_input = spec.hide_input
     call.starts_once = spec.at_most_once
+    if spec.schedule:
+        call.has_period = spec.has_period
 
     if spec.stream and not message.canvas:  # a step has one result: the list of values
         call.stream = Stream()

@@ -203,7 +203,7 @@ def _refused_input(call: ActiveCall) -> Value | None:
 
 
 def _commit(call: ActiveCall, finished: Finished) -> Commit:
-    finished.is_scheduled = call.message.scheduled
+    finished.is_scheduled = call.message.scheduled or call.has_period or call.message.due != ""
     if finished.call.failure and call.route.processor.spec.track == "none":
         finished.omit_payloads()
     if not finished.record and (call.redelivered or call.message.again):

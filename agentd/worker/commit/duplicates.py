@@ -18,6 +18,7 @@ from msgspec import structs
 from agentd.worker.assignment_watcher import CLAIM_LEASE
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.ended_schedules import refuse_unscheduled
+from agentd.worker.commit.period_claims import claim_periods
 from flowctl.model.calls.commits import Known
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
@@ -74,6 +75,7 @@ class Duplicates:
         # Their outcome may have been committed just before the lease was acquired.
         verdict.run = self._filter_unfinished([i for i in left if i.message.id in leased], verdict)
         refuse_unscheduled(self._control, verdict.run)
+        claim_periods(self._control, verdict.run)
         running = {call.message.id for call in verdict.run}  # perhaps the retry of an ended one
         self.release({call.message.id for call in verdict.ended} - running)
         return verdict

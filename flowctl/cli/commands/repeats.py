@@ -68,7 +68,7 @@ lazy from flowctl.base.text import texts
 lazy from flowctl.cli.frame.repairs import with_progress
 lazy from flowctl.output.render.calls.failures import explanation_text, explanations
 lazy from flowctl.output.render.calls.replay_plans import plan_document, plan_text
-lazy from flowctl.services.calls import calls
+lazy from flowctl.services.calls import calls, due_labels
 lazy from flowctl.services.local import reproductions
 lazy from flowctl.services.networks import sockets
 lazy from flowctl.services.repairs import (
@@ -195,7 +195,8 @@ def _show_with_tracebacks(session: Session, control: Control, table: Table) -> N
 
 def _errors_table(control: Control, failed: Sequence[Call], *, is_page: bool = False) -> Table:
     replayed = earlier_replays.of_calls(control, failed)
-    return errors_view(failed, control.clock.now(), replayed, is_page=is_page)
+    due = due_labels.labels(control, {call.run_id for call in failed})
+    return errors_view(failed, control.clock.now(), replayed, due, is_page=is_page)
 
 
 def _limited_to(control: Control, name: str, choice: Choice) -> Choice:

@@ -1,5 +1,6 @@
 """`schedule`: manage the schedules of sockets."""
 
+import sys
 from typing import Annotated
 
 import typer
@@ -12,12 +13,13 @@ from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import show_done
 from flowctl.cli.frame.parameters import Yes
-from flowctl.cli.frame.session import session_of
+from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.model.networks.stored_schedules import ALL_KEYS
 from flowctl.recipe.syntax.times import seconds
 lazy from flowctl.services.calls import backfills, keyed_schedules, schedules
+lazy from flowctl.services.control import Control
 
 app = command_app(group=True)
 
@@ -113,7 +115,7 @@ def rm(ctx: typer.Context, socket: Name, yes: Yes = False) -> None:
 
 @app.command(name="pause", epilog="flowctl schedule pause price.refresh")
 def pause(ctx: typer.Context, socket: Name) -> None:
-    """Pause a schedule; its runs that have not started are cancelled, and later ones skipped."""
+    """Pause a schedule and its backfills; runs that have not started are cancelled."""
     _pause(ctx, socket, paused=True)
 
 
@@ -142,7 +144,7 @@ def _names_all(address: str) -> bool:
 
 @app.command(name="fire", epilog="flowctl schedule fire price.refresh")
 def fire(ctx: typer.Context, socket: Name) -> None:
-    """Call a task now with the payload of its schedule."""
+    """Call a task now with the payload of its schedule, or for its last complete period."""
     session = session_of(ctx)
     with session.control() as control:
         call = schedules.fire(control, socket)
@@ -152,7 +154,10 @@ def fire(ctx: typer.Context, socket: Name) -> None:
 
 @app.command(
     name="backfill",
-    epilog="flowctl schedule backfill price.refresh --from 2026-11-01 --to 2026-11-30",
+    epilog=(
+        "flowctl schedule backfill price.refresh --from 2026-11-01 --to 2026-11-30\n"
+        "flowctl schedule backfill price.refresh --pause"
+    ),
 )
 def backfill(
     ctx: typer.Context,
@@ -160,23 +165,97 @@ def backfill(
     start: Annotated[
         str,
         typer.Option(
-            "--from", help="First time, such as 2026-11-01, 2026-11-01T14:00 or 3d (ago)."
+            "--from",
+            help="First period or due time, such as 2026-11-01, 2026-11-01T14:00 or 3d (ago).",
         ),
-    ],
-    end: Annotated[str, typer.Option("--to", help="Last time, included (default: now).")] = "",
+    ] = "",
+    end: Annotated[
+        str, typer.Option("--to", help="Last period or due time, included (default: the latest).")
+    ] = "",
+    at_once: Annotated[
+        int | None,
+        typer.Option(
+            "--at-once",
+            min=1,
+            help="Runs that are open at the same time (default: 3; 1 if overlap is not allow).",
+        ),
+    ] = None,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show what would run, and change nothing.")
+    ] = False,
+    pause: Annotated[
+        bool, typer.Option("--pause", help="Start no further runs of the task's backfills.")
+    ] = False,
+    resume: Annotated[bool, typer.Option("--resume", help="Continue its backfills.")] = False,
+    cancel: Annotated[
+        bool, typer.Option("--cancel", help="End its backfills; open runs continue.")
+    ] = False,
+    yes: Yes = False,
 ) -> None:
-    """Run the past due times of a schedule that have not run.
+    """Run the past periods or due times of a schedule that are missing or have failed.
 
-    Times without an offset are in the time zone of the schedule. `flowctl schedule pause` stops a
-    backfill.
+    Times without an offset are in the time zone of the schedule. Without options, show the progress
+    of the task's backfills.
     """
     session = session_of(ctx)
+    given: dict[backfills.Change, bool] = {"pause": pause, "resume": resume, "cancel": cancel}
+    actions = [action for action, is_given in given.items() if is_given]
+    if len(actions) + bool(start) > 1:
+        raise InvalidInput("give one of --from, --pause, --resume and --cancel")
+    if not start and (end or dry_run or (at_once and not resume)):
+        raise InvalidInput("the backfill has no start", remedy="add --from TIME")
+
     with session.control() as control:
-        requested = backfills.request(control, socket, start, end)
-        document = {"due": [due.isoformat() for due in requested.due], "covered": requested.covered}
-        show_done(session.flags, "schedule", requested.stored.name, requested.sentence, document)
-        if requested.due:
-            report_unserved(session, control, [requested.socket.queue])
+        if actions:
+            _report(
+                session.flags, socket, backfills.change(control, socket, *actions, at_once or 0)
+            )
+        elif start:
+            planned = backfills.plan(control, socket, start, end, at_once=at_once or 0)
+            _request_backfill(session, control, planned, is_dry=dry_run, yes=yes)
+        else:
+            _show_backfills(session.flags, control, socket)
+
+
+def _request_backfill(
+    session: Session, control: Control, planned: backfills.BackfillPlan, *, is_dry: bool, yes: bool
+) -> None:
+    flags = session.flags
+    if not is_dry:
+        if planned.due and flags.is_interactive and sys.stdin.isatty():
+            session.confirm(f"{planned.preview}\nContinue?", yes=yes)
+        backfills.submit(control, planned)
+
+    schedule = planned.stored.schedule
+    document = {
+        "due": planned.labels,
+        "covered": sum(planned.staying.values()),
+        "outcomes": {**planned.running, **planned.staying},
+        "at_once": planned.at_once,
+        "period": schedule.period,
+    }
+    sentence = planned.preview if is_dry else planned.sentence
+    show_done(flags, "schedule", planned.stored.name, sentence, document)
+    if planned.due and not is_dry:
+        report_unserved(session, control, [planned.socket.queue])
+
+
+def _show_backfills(flags: Flags, control: Control, address: str) -> None:
+    _, stored = schedules.find(control, address)
+    found = backfills.progress(control, stored)
+    rows = [
+        {
+            "status": one.status,
+            "total": one.backfill.total,
+            "released": one.backfill.released,
+            "open": one.running,
+            "at_once": one.backfill.at_once,
+        }
+        for one in found
+    ]
+    lines = [one.sentence for one in found] or ["no backfill is under way"]
+    sentence = "\n".join(f"{stored.name}: {line}" for line in lines)
+    show_done(flags, "schedule", stored.name, sentence, {"backfills": rows})
 
 
 def _report(flags: Flags, name: str, sentence: str) -> None:

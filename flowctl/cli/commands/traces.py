@@ -36,8 +36,8 @@ from flowctl.output.render.basics.table import Document, builtin
 from flowctl.output.render.calls.traces import trace_document, trace_text
 from flowctl.output.render.calls.waterfall import terminal_lines
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import calls, queued, run_states
-lazy from flowctl.services.records import call_selectors, separate_runs, tags
+lazy from flowctl.services.calls import calls, due_labels, queued, run_states
+lazy from flowctl.services.records import call_selectors, separate_runs
 lazy from flowctl.services.repairs import replays
 lazy from flowctl.services.runs import traced_runs
 lazy from flowctl.services.waits import waits
@@ -166,7 +166,7 @@ def _text(control: Control, run_calls: list[Call], *, ascii_only: bool) -> str:
         again=replayed_calls,
         results=values,
         waits=reasons,
-        tags=tags.of_run(control, run_calls[0].run_id),
+        tags=due_labels.tags_of(control, run_calls[0].run_id),
         separate=separate_runs.started_by(control, run_calls),
     )
 
@@ -180,7 +180,7 @@ def _show_documents(
         show_lines(map(builtin, all_calls), flags)
         return
 
-    run_tags = [tags.of_run(control, run_calls[0].run_id) for run_calls in runs]
+    run_tags = [due_labels.tags_of(control, run_calls[0].run_id) for run_calls in runs]
     report_cuts(flags, cuts_of_tags(run_tags))
     documents: list[Document] = [
         trace_document(

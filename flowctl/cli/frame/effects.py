@@ -128,6 +128,7 @@ CHANGES_ONLY_WITH = {
     "run": ("--here",),
     "queue trash": ("--empty",),
     "task code": ("--set", "--reset"),
+    "schedule backfill": ("--from", "--pause", "--resume", "--cancel"),
 }
 """Commands that change nothing without one of these options."""
 

@@ -66,7 +66,7 @@ class Finished(Struct, kw_only=True):
     is_reported: bool = False
     """Whether the start of this attempt was reported as an event."""
     is_scheduled: bool = False
-    """Whether a schedule has sent its message, which then counts in its run while it is queued."""
+    """Whether its message has a due time, and so may count in its run while it is queued."""
     traceparent: str = ""
     tracestate: str = ""
     """Those of the message."""

@@ -48,6 +48,10 @@ class Tag(Struct, frozen=True, order=True, gc=False):
     from_input: bool = False
 
 
+class DueTag(Tag, frozen=True, gc=False):
+    """The period or due time of a run, which screens show before its tags; it selects nothing."""
+
+
 class Match(NamedTuple):
     """A run that a selector has found; it may have no recorded call yet."""
 
@@ -102,19 +106,28 @@ class KeyedCall(NamedTuple):
 
 
 def tags_text(tags: Iterable[Tag]) -> str:
-    """Return tags in one line: `order=4711 shop=ch`."""
-    return " ".join(f"{tag.name}={tag.value}" for tag in tags)
+    """Return tags in one line: `order=4711 shop=ch`, or with a due time `for 2026-12-29`."""
+    return " ".join(
+        f"for {tag.value}" if isinstance(tag, DueTag) else f"{tag.name}={tag.value}" for tag in tags
+    )
+
+
+def split_due(tags: Iterable[Tag]) -> tuple[str | None, list[Tag]]:
+    """Return the value of the `DueTag` among these, if any, and the others."""
+    tags = list(tags)
+    due = next((tag.value for tag in tags if isinstance(tag, DueTag)), None)
+    return due, [tag for tag in tags if not isinstance(tag, DueTag)]
 
 
 def cuts_of_tags(of_runs: Iterable[Sequence[Tag]]) -> tuple[Cut, ...]:
     """Return a cut if one of these runs may have more tags than were read."""
-    is_cut = any(len(tags) >= MOST_SHOWN for tags in of_runs)
+    is_cut = any(len(split_due(tags)[1]) >= MOST_SHOWN for tags in of_runs)
     return (Cut(f"only the first {MOST_SHOWN} tags of a run are listed"),) if is_cut else ()
 
 
 def run_tags_text(tags: Sequence[Tag]) -> str:
     """Return `tags_text`, and whether the run may have more tags."""
-    return tags_text(tags) + (f" (the first {len(tags)})" if cuts_of_tags([tags]) else "")
+    return tags_text(tags) + (f" (the first {MOST_SHOWN})" if cuts_of_tags([tags]) else "")
 
 
 def selector(texts: object) -> Selector:

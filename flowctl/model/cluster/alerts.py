@@ -35,7 +35,10 @@ METRICS: dict[str, dict[str, str]] = {
         "undecided": "seconds for which its canary has been undecided",
         "withdrawn": "seconds since the scheduler withdrew its canary, for 15 minutes",
     },
-    "schedule": {"late": "seconds since it should have fired"},
+    "schedule": {
+        "late": "seconds since it should have fired",
+        "skipped": "recent due times that `catchup` has left out, and no backfill has run",
+    },
     "broker": {"blocked": "seconds for which it has accepted no messages"},
     "database": {"unreachable": "seconds for which a scheduler has not been able to use it"},
     "server": {

@@ -7,6 +7,12 @@ from msgspec import Struct
 
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.values import Value
+from flowctl.model.networks.stored_schedules import StoredSchedule
+
+BY_SEND = "send"
+"""The `backfill_id` of a period that a send has started; `overlap` does not count it either."""
+MOST_SKIPS_RECORDED = 100
+"""The due times that get a record when `catchup` skips many at once; the others are missing."""
 
 
 class DueOutcome(StrEnum):
@@ -85,6 +91,8 @@ class Backfill(Struct, frozen=True, kw_only=True):
     id: str
     socket: QueueName
     """The `fire_name` of its schedule."""
+    period: str = ""
+    """The `period` that the schedule had at the request."""
     total: int
     """The number of its due times, which `Backfills.times` returns."""
     released: int = 0
@@ -97,3 +105,7 @@ class Backfill(Struct, frozen=True, kw_only=True):
     requested_at: datetime
     resumed_at: datetime
     """When it was last requested or resumed; a later pause of its schedule holds it."""
+
+    def is_held(self, stored: StoredSchedule) -> bool:
+        """Return whether its own pause or that of its schedule stops its releases."""
+        return self.paused or (stored.schedule.paused and self.resumed_at < stored.timed_at)

@@ -93,6 +93,14 @@ class Fire(Struct, frozen=True, kw_only=True):
     """Set while the scheduler still has to send the call."""
     backfill: bool = False
     """It makes up for a past time, so `overlap` delays it but never skips it."""
+    period: str = ""
+    """The label of its period; `due_at` is then the key of that."""
+    is_blocked: bool = False
+    """It starts only when the periods of `after` are good."""
+    reason: str = ""
+    """Why it was skipped."""
+    alert_until: datetime | None = None
+    """Until then, it raises an alert that it was skipped."""
     missed: str = ""
     """Description of skipped runs, for the event that reports them."""
     subject: str = ""

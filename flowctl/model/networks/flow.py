@@ -224,6 +224,11 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     """data: the object, if it is not in the module."""
 
     @property
+    def has_period(self) -> bool:
+        """Whether its first argument is a period, which identifies its call."""
+        return self.schedule is not None and self.schedule.period is not None
+
+    @property
     def keeps_order(self) -> bool:
         """Whether the order of its messages decides that of its calls, or which of them runs."""
         return bool(self.debounce or (self.limit and self.limit.concurrency == 1))

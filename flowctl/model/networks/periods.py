@@ -49,6 +49,11 @@ class Period(Struct, frozen=True):
         return Period.containing(size, moment, zone).previous
 
     @staticmethod
+    def is_key(due_at: datetime) -> bool:
+        """Return whether the `due_at` of a record can be the `key` of a period."""
+        return 0 < due_at.microsecond <= len(_SIZES)
+
+    @staticmethod
     def of_key(key: datetime, zone: tzinfo) -> Period:
         """Return the period that has a `key`."""
         size = _SIZES[key.microsecond - 1]

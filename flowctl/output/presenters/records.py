@@ -30,8 +30,8 @@ from flowctl.output.render.calls.traces import separate_runs_text, trace_documen
 from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-lazy from flowctl.services.calls import calls, queued, run_states, run_summaries
-lazy from flowctl.services.records import call_pages, events, input_search, separate_runs, tags
+lazy from flowctl.services.calls import calls, due_labels, queued, run_states, run_summaries
+lazy from flowctl.services.records import call_pages, events, input_search, separate_runs
 lazy from flowctl.services.repairs import earlier_replays
 lazy from flowctl.services.waits import waits
 
@@ -113,7 +113,7 @@ def describe_run(control: Control, name: str) -> Sheet:
     state = run_states.of_call(control, run_calls[0])
     row = traffic_views.summarize_run(run_calls).with_state(state).lasting_until(now)
     row = replace(row, running=state.count(RunStatus.RUNNING))
-    tagged = tags.of_run(control, row.id)
+    tagged = due_labels.tags_of(control, row.id)
     reasons = first_of(traffic_views.omissions(run_calls))
 
     properties = flow_views.properties(traffic_views.RUNS, row, now)

@@ -24,6 +24,8 @@ class Run:
     began_at: datetime | None
     handle: Handle[Any]
     """That of its first call."""
+    due: str | None = None
+    """The period, such as `2026-12-29`, or the due time of a scheduled run as ISO 8601 text."""
 
 
 @dataclass(frozen=True)

@@ -17,7 +17,7 @@ from flowctl.recipe.load.build import default_task
 from flowctl.recipe.load.combinations import check_forks, check_lists
 from flowctl.recipe.load.nodes import check_nodes
 from flowctl.recipe.load.partitions import check_partitions
-from flowctl.recipe.load.schedules import check_schedule
+from flowctl.recipe.load.schedules import check_period, check_schedule
 from flowctl.recipe.load.tasks import Read, check_tasks
 from flowctl.recipe.load.wiring import check_wiring
 from flowctl.recipe.syntax.diagnostics import Notes
@@ -73,6 +73,7 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
             _check_retry(inner, socket.retry, notes)
         if socket.schedule:
             check_schedule(inner, socket.schedule, notes)
+            check_period(inner, processor, socket, notes)
 
 
 def _check_packages(path: str, processor: ProcessorSpec, notes: Notes) -> None:

@@ -7,6 +7,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from cronsim import CronSim, CronSimError
 
 from flowctl.model.networks.cron import NICKNAMES, standard_cron
+from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, Track
 from flowctl.model.networks.schedule import Schedule
 from flowctl.recipe.syntax.diagnostics import Notes
 
@@ -29,6 +30,37 @@ def check_schedule(path: str, schedule: Schedule, notes: Notes) -> None:
     if schedule.cron and (why := cron_problem(schedule.cron)):
         notes.add(f"{path}.cron", f'invalid cron expression "{schedule.cron}": {why}')
     check_timezone(path, schedule.timezone, notes)
+
+
+def check_period(path: str, processor: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
+    """Report the keys that contradict the `period` of a socket."""
+    schedule = socket.schedule
+    if schedule is None or schedule.period is None:
+        return
+
+    for key in ("every", "at"):
+        if getattr(schedule, key):
+            remedy = "use cron, or no time at all to run when a period ends"
+            notes.add(f"{path}.{key}", f"{key} and period cannot be combined", remedy)
+    if schedule.payload != "null":
+        message = "payload and period cannot be combined"
+        notes.add(f"{path}.payload", message, "the input of each call is its period")
+
+    grouping = {
+        "batch": socket.batch,
+        "debounce": socket.debounce,
+        "join": socket.join.has_rule,
+        "wait": socket.wait_all,
+    }
+    for key, is_set in grouping.items():
+        if is_set:
+            message = f"{key} and period cannot be combined"
+            notes.add(f"{path}.{key}", message, "each period is one call")
+    if processor.track is not Track.ALL:
+        message = (
+            f"period needs the records of calls, but the processor has track: {processor.track}"
+        )
+        notes.add(f"{path}.period", message, "set track: all")
 
 
 def check_timezone(path: str, name: str, notes: Notes) -> None:

@@ -4,7 +4,14 @@ import posixpath
 from collections.abc import Callable, Mapping, Sequence
 
 from flowctl.model.addresses import socket_name
-from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, Source, SourceKind
+from flowctl.model.networks.flow import (
+    NetworkSpec,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+    Source,
+    SourceKind,
+)
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.functions import (
@@ -91,12 +98,25 @@ def _check_processor(
             function = module.find(name)
             if function:
                 by_socket[socket_name(processor.name, socket.name)] = function
+                _check_period(path, socket, function, notes)
             elif ":" not in name and not module.may_have(name):
                 what = "object" if processor.type is ProcessorType.DATA else "function"
                 known = [other.name for other in module.functions]
                 hint = notes.hint(name, sorted(module.others) if what == "object" else known)
                 notes.add(f"{path}.{key}", f'there is no {what} "{name}" in the code', hint)
     return by_socket
+
+
+def _check_period(path: str, socket: SocketSpec, function: Function, notes: Notes) -> None:
+    schedule = socket.schedule
+    if function.is_decorated or schedule is None or not schedule.period:
+        return
+    if not function.arguments:
+        remedy = f"write def {function.name}({schedule.period})"
+        notes.add(f"{path}.period", f"{function.name} has no parameter for its period", remedy)
+    elif len(needed := function.needs()) > 1 and not schedule.after:
+        message = f'the schedule of {function.name} passes only the period, and no "{needed[1]}"'
+        notes.add(f"{path}.period", message, "give that parameter a default")
 
 
 def _check_argument(path: str, plug: PlugSpec, function: Function, notes: Notes) -> None:

@@ -1,104 +1,332 @@
-"""Backfills: runs for past due times of a schedule.
+"""Backfills: runs for the past due times or periods of a schedule.
 
-They are recorded here, and sent by the scheduler.
+`plan` reads the lasting records, and `submit` stores one request. The scheduler releases its times.
 """
 
 import shlex
-from bisect import bisect_left
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from itertools import islice
+from typing import Literal
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from flowctl.base.text.formatting import plural
-from flowctl.errors import InvalidInput, Refused
+from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.due_records import Backfill, DueOutcome, DueRecord
 from flowctl.model.cluster.journal import Entry
+from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import Socket
-from flowctl.model.networks.schedule import Catchup, Schedule
+from flowctl.model.networks.periods import Period
+from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.model.networks.stored_schedules import StoredSchedule
-from flowctl.planning.schedule import due_text, times_between, zone_of
+from flowctl.planning import periods
+from flowctl.planning.moved_times import records_by_time
+from flowctl.planning.schedule import due_text, latest, next_due, times_between, zone_of
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.control import Control
 lazy from flowctl.services import change_log
-lazy from flowctl.services.calls import schedules
-lazy from flowctl.services.records import retention
+lazy from flowctl.services.calls import due_outcomes, schedules
 
-MAX_TIMES = 10_000
+MAX_TIMES = 100_000
 """Due times in one backfill."""
+AT_ONCE = 3
+"""The open runs of a backfill by default, if its schedule allows overlaps."""
+MOST_AT_ONCE = 1000
 _EARLIEST = datetime(1900, 1, 1, tzinfo=UTC)
+_INSTANT = timedelta(microseconds=1)
+_LONGEST_GAP = timedelta(days=1500)
+"""More than the time between two due times of any cron expression of a year."""
+_MONTH_LENGTH = len("2026-12")
+QUEUED = "queued"
+"""Counts the due times that an earlier backfill or `catchup` is going to run."""
+
+type Change = Literal["pause", "resume", "cancel"]
 
 
-class Backfill(Struct, frozen=True):
-    """The outcome of a request for a backfill."""
+class BackfillPlan(Struct, frozen=True, kw_only=True):
+    """What a backfill would do."""
 
     socket: Socket
     stored: StoredSchedule
     due: list[datetime]
-    """The due times that will run, in the time zone of the schedule."""
-    covered: int
-    """The number of due times in the range that have run or will run anyway."""
+    """The `due_at` of the records that get a run, oldest first."""
+    running: Mapping[str, int]
+    """The numbers of these by their present outcome."""
+    staying: Mapping[str, int]
+    """The same for the other due times of the range, and those that are `QUEUED`."""
+    continued: list[Backfill]
+    """The earlier backfills of some of the due times that it resumes, or gives its `at_once`."""
+    at_once: int
+    changes_at_once: bool = False
+    """Whether `at_once` was given, and so also applies to those."""
+    again: bool = False
+    from_step: str = ""
+
+    @property
+    def labels(self) -> list[str]:
+        """The names of the periods or due times that get a run."""
+        return [label_of(self.stored.schedule, due) for due in self.due]
+
+    @property
+    def times(self) -> list[datetime]:
+        """The same as the starts of the periods, or as due times, in the zone of the schedule."""
+        schedule = self.stored.schedule
+        found = ((due, periods.period_of(schedule, due)) for due in self.due)
+        zone = zone_of(schedule)
+        return [(period.start if period else due).astimezone(zone) for due, period in found]
+
+    @property
+    def preview(self) -> str:
+        """What it would do, in one line."""
+        return self._describe("would run {}", "would continue")
 
     @property
     def sentence(self) -> str:
-        """The outcome in one line."""
-        covered = f"{plural(self.covered, 'due time')} already run or queued"
-        if not self.due:
-            reason = covered if self.covered else "no due time in this range"
-            return f"{self.stored.name}: nothing to backfill: {reason}"
-        ends = dict.fromkeys(due.isoformat() for due in (self.due[0], self.due[-1]))
-        queued = (
-            f"{self.stored.name}: {plural(len(self.due), 'run')} queued for {' to '.join(ends)}"
+        """What it has done, in one line."""
+        return self._describe("{} queued", "continues")
+
+    def _describe(self, runs: str, continues: str) -> str:
+        schedule = self.stored.schedule
+        parts = []
+        if self.due:
+            count = plural(len(self.due), schedule.period or "due time")
+            ends = dict.fromkeys(label_of(schedule, due) for due in (self.due[0], self.due[-1]))
+            parts.append(
+                f"{runs.format(count)} ({_counted(self.running)}), {' to '.join(ends)}, "
+                f"{self.at_once} at once"
+            )
+        if self.continued:
+            parts.append(f"an earlier backfill {continues}")
+        if not parts:
+            parts.append("nothing to backfill")
+
+        if self.staying:
+            parts.append(f"left as they are: {_counted(self.staying)}")
+        elif not self.due:
+            parts.append("no due time in this range")
+        return f"{self.stored.name}: {'; '.join(parts)}"
+
+
+class Progress(Struct, frozen=True):
+    """A backfill that has not ended."""
+
+    backfill: Backfill
+    running: int
+    status: str
+    """`running`, `paused`, or `paused with its schedule`."""
+
+    @property
+    def sentence(self) -> str:
+        """Its state in one line."""
+        backfill = self.backfill
+        return (
+            f"backfill {self.status}: {backfill.released - self.running:,} of {backfill.total:,} "
+            f"ended, {self.running:,} open, {backfill.at_once} at once"
         )
-        return f"{queued}; {covered}" if self.covered else queued
 
 
-def request(control: Control, address: str, start: str, end: str = "") -> Backfill:
-    """Queue a run for each past due time from `start` to `end`, both included, that has none.
+def _counted(counts: Mapping[str, int]) -> str:
+    return ", ".join(f"{count:,} {name}" for name, count in counts.items())
 
-    The times are texts as for `times.moment`, in the time zone of the schedule.
+
+def label_of(schedule: Schedule, due: datetime) -> str:
+    """Return the name of a record's `due_at`: that of its period, or its due time."""
+    period = periods.period_of(schedule, due)
+    return period.label if period else due_text(schedule, due)
+
+
+def plan(
+    control: Control,
+    address: str,
+    start: str,
+    end: str = "",
+    *,
+    at_once: int = 0,
+    again: bool = False,
+    from_step: str = "",
+) -> BackfillPlan:
+    """Return what a backfill from `start` to `end`, both included, would do.
+
+    The times are texts as for `times.moment`, in the time zone of the schedule. With `period` they
+    name periods, and not their due times.
 
     Raises:
         InvalidInput: the socket has no schedule, or the range is invalid or has too many due times.
-        Refused: another user locked the processor or its network, or it is unknown whether the
-            first due times have run.
     """
     socket, stored = schedules.find(control, address)
-    control.may_write(Right.OPERATE, socket.network)
-    schedule = stored.schedule
+    times = times_in(stored, start, end, control.clock.now())
+    return _plan(control, socket, stored, times, _Options(at_once, again, from_step))
+
+
+def plan_times(
+    control: Control,
+    address: str,
+    times: Sequence[datetime],
+    *,
+    at_once: int = 0,
+    again: bool = False,
+    from_step: str = "",
+) -> BackfillPlan:
+    """Return the same for some keys of periods, or due times.
+
+    Raises:
+        InvalidInput: the socket has no schedule, or a period has not ended.
+    """
+    socket, stored = schedules.find(control, address)
+    if times and (period := periods.period_of(stored.schedule, max(times))):
+        periods.refuse_incomplete(period, control.clock.now())
+    return _plan(control, socket, stored, sorted(set(times)), _Options(at_once, again, from_step))
+
+
+class _Options(Struct, frozen=True):
+    at_once: int
+    again: bool
+    from_step: str
+
+
+def _plan(
+    control: Control,
+    socket: Socket,
+    stored: StoredSchedule,
+    times: Sequence[datetime],
+    options: _Options,
+) -> BackfillPlan:
+    _check_at_once(options.at_once)
     store = control.store
-    anchor = stored.handled_until
-    times = _due_times(schedule, anchor, *_range(schedule, start, end, control.clock.now()))
+    schedule = stored.schedule
+    records = _records(control, stored, times)
+    forgotten = store.scheduling.remembered_since(stored.fire_name)
+    earlier = {
+        due: backfill
+        for backfill in store.backfills.find(stored.fire_name)
+        for due in store.backfills.times(backfill.id)[backfill.released :]
+    }
     # The scheduler counts from the latest recorded time, and must find all those that it owes.
-    is_caught_up = schedule.catchup is Catchup.ALL and not schedule.paused
-    selected = [due for due in times if not (is_caught_up and due > anchor)]
-    arguments = [stored.name, "--from", start]
-    if end:
-        arguments += ["--to", end]
-    command = f"flowctl schedule backfill {shlex.join(arguments)}"
+    is_caught_up = schedule.catchup is Catchup.ALL and not (schedule.paused or schedule.period)
 
-    def work() -> tuple[Backfill, Entry | None]:
-        missing = _without_runs(control, stored, selected)
-        local = [due.astimezone(zone_of(schedule)) for due in missing]
-        _refuse_forgotten(control, stored, missing)
-        backfill = Backfill(socket, stored, local, len(times) - len(missing))
-        if not missing:
-            return backfill, None
-        store.scheduling.backfill(stored.fire_name, missing)
-        entry = change_log.entry_of(control, "backfill", command, socket.network)
-        objects = f"socket/{socket.name}", f"processor/{socket.processor}"
-        return backfill, replace(entry, objects=objects, result=backfill.sentence)
+    due: list[datetime] = []
+    running, staying = Counter[str](), Counter[str]()
+    continued: dict[str, Backfill] = {}
+    for time in times:
+        record = records.get(time)
+        key = record.due_at if record else time
+        absent = DueOutcome.UNKNOWN if forgotten and time < forgotten else DueOutcome.MISSING
+        outcome = record.outcome if record else absent
 
-    return store.journal.keep(work)
+        backfill = earlier.get(key)
+        if backfill and (backfill.is_held(stored) or options.at_once not in (0, backfill.at_once)):
+            continued[backfill.id] = backfill
+        if backfill or (is_caught_up and time > stored.handled_until):
+            staying[QUEUED] += 1
+        elif outcome.needs_run or (options.again and not outcome.is_open):
+            due.append(key)
+            running[outcome.value] += 1
+        else:
+            staying[outcome.value] += 1
+
+    return BackfillPlan(
+        socket=socket,
+        stored=stored,
+        due=due,
+        running=running,
+        staying=staying,
+        continued=list(continued.values()),
+        at_once=options.at_once or (AT_ONCE if schedule.overlap is Overlap.ALLOW else 1),
+        changes_at_once=bool(options.at_once),
+        again=options.again,
+        from_step=options.from_step,
+    )
+
+
+def _check_at_once(at_once: int) -> None:
+    if not 0 <= at_once <= MOST_AT_ONCE:
+        remedy = f"give a number from 1 to {MOST_AT_ONCE:,}"
+        raise InvalidInput(f"a backfill cannot have {at_once:,} runs at once", remedy=remedy)
+
+
+def _records(
+    control: Control, stored: StoredSchedule, times: Sequence[datetime]
+) -> dict[datetime, DueRecord]:
+    """Return the record of each of these ascending times that has one, with its present outcome."""
+    if not times:
+        return {}
+    schedule = stored.schedule
+    may_have_moved = not (schedule.period or schedule.at)
+    around = _with_neighbours(stored, times) if may_have_moved else times
+    records = control.store.due_records.between(stored.fire_name, around[0], around[-1])
+
+    # The scheduler may not have noticed the end of a run.
+    running = [record for record in records if record.outcome is DueOutcome.RUNNING]
+    derived = {one.due_at: one for one in due_outcomes.with_outcomes(control, running)}
+    by_key = {record.due_at: derived.get(record.due_at, record) for record in records}
+    if not may_have_moved:
+        return by_key
+    return records_by_time(schedule, around, map(_as_due_time(schedule), by_key.values()))
+
+
+def _as_due_time(schedule: Schedule) -> Callable[[DueRecord], DueRecord]:
+    """Return a function that moves the record of a former `period` to its due time."""
+
+    def move(record: DueRecord) -> DueRecord:
+        if not record.period:
+            return record
+        period = Period.of_key(record.due_at, zone_of(schedule))
+        return replace(record, due_at=periods.due_of(schedule, period))
+
+    return move
+
+
+def _with_neighbours(stored: StoredSchedule, times: Sequence[datetime]) -> list[datetime]:
+    """Add the due times before and after a range, for which records near its ends may stand."""
+    schedule = stored.schedule
+    first, last = times[0], times[-1]
+    if schedule.cron:
+        before = latest(schedule, first - _LONGEST_GAP, first - _INSTANT)
+    else:
+        before = first - timedelta(seconds=schedule.every)
+    return [due for due in (before, *times, next_due(schedule, last)) if due]
+
+
+def times_in(stored: StoredSchedule, start: str, end: str, now: datetime) -> list[datetime]:
+    """Return the due times of a range, or the keys of its periods; those to come are omitted.
+
+    Raises:
+        InvalidInput: the range is invalid, or has too many.
+    """
+    schedule = stored.schedule
+    first, last = _range(schedule, start, end, now)
+    if schedule.period:
+        found = _complete_keys(schedule, first, last, now, has_end=bool(end))
+    else:
+        found = times_between(schedule, stored.handled_until, first, min(last, now))
+
+    times = list(islice(found, MAX_TIMES + 1))
+    if len(times) > MAX_TIMES:
+        raise InvalidInput(
+            f"the range has more than {MAX_TIMES:,} due times, the limit of one backfill",
+            remedy=f"split it; the first part can end at {label_of(schedule, times[-2])}",
+        )
+    return times
+
+
+def _complete_keys(
+    schedule: Schedule, first: datetime, last: datetime, now: datetime, *, has_end: bool
+) -> Iterator[datetime]:
+    assert schedule.period
+    for named in (first, last) if has_end else (first,):
+        periods.refuse_incomplete(Period.containing(schedule.period, named, zone_of(schedule)), now)
+    last = last if has_end else periods.last_complete(schedule, now).start
+    return (period.key for period in periods.periods_between(schedule, first, last))
 
 
 def _range(schedule: Schedule, start: str, end: str, now: datetime) -> tuple[datetime, datetime]:
-    """Return the first and the last moment of a range; the part after `now` is omitted."""
-    zone = zone_of(schedule)
-    first = moment(start, now, zone=zone)
-    last = moment(end, now, zone=zone, is_end=True) or now
+    """Return the first and the last moment of a range."""
+    first = _moment(schedule, start, now, is_end=False)
+    last = _moment(schedule, end, now, is_end=True) or now
     if first is None or first < _EARLIEST:
         raise InvalidInput(f'invalid start "{start}"', remedy="give a date such as 2026-11-01")
     if first > now:
@@ -108,55 +336,109 @@ def _range(schedule: Schedule, start: str, end: str, now: datetime) -> tuple[dat
         )
     if first > last:
         raise InvalidInput(f'the start "{start}" is after the end "{end}"', remedy="swap them")
-    return first, min(last, now)
+    return first, min(last, now + _LONGEST_GAP)
 
 
-def _due_times(
-    schedule: Schedule, anchor: datetime, first: datetime, last: datetime
-) -> list[datetime]:
-    times = list(islice(times_between(schedule, anchor, first, last), MAX_TIMES + 1))
-    if len(times) > MAX_TIMES:
-        raise InvalidInput(
-            f"the range has more than {MAX_TIMES:,} due times, the limit of one backfill",
-            remedy=f"split it; the first part can end at {due_text(schedule, times[-2])}",
-        )
-    return times
+def _moment(schedule: Schedule, text: str, now: datetime, *, is_end: bool) -> datetime | None:
+    if schedule.period == "month" and len(text) == _MONTH_LENGTH and text[4] == "-":
+        return periods.parse_period(schedule, text).start
+    return moment(text, now, zone=zone_of(schedule), is_end=is_end)
 
 
-def _without_runs(
-    control: Control, stored: StoredSchedule, times: Sequence[datetime]
-) -> list[datetime]:
-    """Return the due times that have no run.
+def submit(control: Control, planned: BackfillPlan) -> Backfill | None:
+    """Store the request of a plan, and return it; None if it has no due times.
 
-    A pause shifts the times of `every`, so there a run within half an interval counts.
+    Raises:
+        Refused: another user locked the network, or the scheduler is of an earlier release.
     """
-    if not times:
-        return []
-    margin = timedelta(seconds=stored.schedule.every) / 2
-    covered = control.store.scheduling.covered_times(
-        stored.fire_name, times[0] - margin, times[-1] + margin
+    store = control.store
+    stored = planned.stored
+    control.may_write(Right.OPERATE, planned.socket.network)
+    if not (planned.due or planned.continued):
+        return None
+    store.fleet.refuse_older_daemons("a backfill")
+
+    now = control.clock.now()
+    backfill = Backfill(
+        id=new_id(),
+        socket=stored.fire_name,
+        period=stored.schedule.period or "",
+        total=len(planned.due),
+        at_once=planned.at_once,
+        again=planned.again,
+        from_step=planned.from_step,
+        requested_at=now,
+        resumed_at=now,
     )
+    arguments = [stored.name]
+    for option, due in zip(("--from", "--to"), planned.due[:1] + planned.due[-1:], strict=False):
+        arguments += [option, label_of(stored.schedule, due)]
 
-    def has_run(due: datetime) -> bool:
-        position = bisect_left(covered, due - margin)
-        return position < len(covered) and covered[position] <= due + margin
+    def work() -> tuple[None, Entry]:
+        if continued := [earlier.id for earlier in planned.continued]:
+            at_once = planned.at_once if planned.changes_at_once else 0
+            store.backfills.pause(continued, paused=False, at_once=at_once)
+        if planned.due:
+            store.backfills.add(backfill, planned.due)
+        return None, _entry(control, planned.socket, arguments, planned.sentence)
 
-    return [due for due in times if not has_run(due)]
+    store.journal.keep(work)
+    return backfill if planned.due else None
 
 
-def _refuse_forgotten(control: Control, stored: StoredSchedule, times: Sequence[datetime]) -> None:
-    """Refuse these ascending due times if retention may have deleted the run of one."""
-    remembered = control.store.scheduling.remembered_since(stored.fire_name)
-    if remembered is None:
-        return
-    if not stored.key:
-        kept = timedelta(seconds=retention.kept_seconds(control, "samples"))
-        remembered = min(remembered, control.clock.now() - kept)
+def _entry(control: Control, socket: Socket, arguments: Sequence[str], result: str) -> Entry:
+    command = f"flowctl schedule backfill {shlex.join(arguments)}"
+    entry = change_log.entry_of(control, "backfill", command, socket.network)
+    objects = f"socket/{socket.name}", f"processor/{socket.processor}"
+    return replace(entry, objects=objects, result=result)
 
-    if count := bisect_left(times, remembered):
-        first = due_text(stored.schedule, remembered)
-        raise Refused(
-            f"{plural(count, 'due time')} of {stored.name} could run a second time: "
-            f"runs before {first} are not remembered",
-            remedy=f"begin at {first}, and send the task for earlier times that lack a run",
-        )
+
+def backfills_of(control: Control, stored: StoredSchedule) -> list[Backfill]:
+    """Return the backfills that the name of a schedule means in `change` and `progress`."""
+    return control.store.backfills.find(stored.fire_name)
+
+
+def progress(control: Control, stored: StoredSchedule) -> list[Progress]:
+    """Return the state of each backfill of a schedule that has not ended."""
+
+    def status_of(backfill: Backfill) -> str:
+        if backfill.paused:
+            return "paused"
+        return "paused with its schedule" if backfill.is_held(stored) else "running"
+
+    count = control.store.due_records.count_running
+    return [Progress(one, count(one.id), status_of(one)) for one in backfills_of(control, stored)]
+
+
+def change(control: Control, address: str, action: Change, at_once: int = 0) -> str:
+    """Pause, resume or cancel the backfills of a schedule, and return the outcome in one line.
+
+    Their open runs continue. A resumed backfill gets `at_once`, if that is given.
+
+    Raises:
+        NotFound: it has none.
+    """
+    _check_at_once(at_once)
+    socket, stored = schedules.find(control, address)
+    control.may_write(Right.OPERATE, socket.network)
+    store = control.store
+
+    def work() -> tuple[str, Entry]:
+        if not (found := progress(control, stored)):
+            remedy = f"flowctl schedule backfill {shlex.quote(address)} --from TIME"
+            raise NotFound("backfill of", stored.name, remedy=remedy)
+
+        ids = [one.backfill.id for one in found]
+        if action == "cancel":
+            store.backfills.cancel(ids)
+        else:
+            store.backfills.pause(ids, paused=action == "pause", at_once=at_once)
+
+        left = sum(one.backfill.total - one.backfill.released for one in found)
+        done = {"pause": "paused", "resume": "resumed", "cancel": "cancelled"}[action]
+        result = f"{stored.name}: backfill {done} with {left:,} left to start"
+        if running := sum(one.running for one in found):
+            result += f"; {plural(running, 'open run')} will continue"
+        return result, _entry(control, socket, [stored.name, f"--{action}"], result)
+
+    return store.journal.keep(work)

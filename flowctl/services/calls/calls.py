@@ -57,7 +57,7 @@ from flowctl.services.control import Control
 from flowctl.services.outages import sending
 lazy from flowctl.model.calls.keyed_inputs import fingerprint_of, fingerprints_of_send
 lazy from flowctl.portable.formats.fingerprints import Fingerprint
-lazy from flowctl.services.calls import json_text
+lazy from flowctl.services.calls import json_text, period_sends
 lazy from flowctl.services.calls.argument_checks import check as check_arguments
 lazy from flowctl.services.calls.restarts import restart as restart_call
 lazy from flowctl.services.calls.sent_events import check as check_events
@@ -328,6 +328,8 @@ def messages(
     """
     if socket.spec.named_by:
         check_events(socket, payloads)
+    if has_period := socket.spec.has_period:
+        payloads = period_sends.with_periods(socket, payloads, control.clock.now())
     payloads = sendable(control, socket.network, payloads, socket.name, has_key=bool(options.key))
     if socket.task and socket.task.result and not options.is_checked:
         check_arguments(control, socket, payloads)
@@ -344,7 +346,7 @@ def messages(
         options = structs.replace(options, run_id=ids[0])
     options = with_current_span(options)
     now = control.clock.now()
-    return [
+    made = [
         Message.first(
             call_id,
             payload,
@@ -356,6 +358,7 @@ def messages(
         )
         for payload, call_id in zip(payloads, ids, strict=True)
     ]
+    return [period_sends.identified(control, socket, one) for one in made] if has_period else made
 
 
 def with_current_span(options: SendOptions) -> SendOptions:
@@ -555,6 +558,22 @@ def find(control: Control, name: str) -> Call:
             hint = "it may still be queued, or its record expired (see `flowctl gc --dry-run`)"
             raise NotFound("call", name, remedy=hint) from error
         raise
+
+
+def complete_id(control: Control, name: str) -> str:
+    """Return the ID of the unrecorded run whose ID begins with a name, and else the name.
+
+    Raises:
+        InvalidInput: there are several.
+    """
+    if is_id(name) or not name.isalnum():
+        return name
+    with suppress(StateDenied):  # an account that may only call
+        found = control.store.traffic.run_search.beginning_with(name)
+        if len(found) > 1:
+            raise InvalidInput(f'several calls begin with "{name}"', remedy="use a longer prefix")
+        return found[0] if found else name
+    return name
 
 
 def is_dropped(

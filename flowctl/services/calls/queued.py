@@ -38,10 +38,10 @@ from flowctl.model.summaries import CallRecords, QueueRow
 from flowctl.services.control import Control
 from flowctl.services.waiting import ConditionState
 lazy from flowctl.services import waiting
-lazy from flowctl.services.calls import calls
+lazy from flowctl.services.calls import calls, due_labels
 lazy from flowctl.services.cluster import health
 lazy from flowctl.services.queues import backlog, hidden_messages, queues, stored_calls, trash
-lazy from flowctl.services.records import events, tags
+lazy from flowctl.services.records import events
 lazy from flowctl.services.waits import waits
 
 _SEARCHES = (1.0, 2.5)
@@ -70,7 +70,7 @@ class QueuedCall(Struct, frozen=True, kw_only=True):
 
 
 def find(control: Control, name: str) -> QueuedCall:
-    """Return the call with this ID, also a queued one; only a recorded call is found by a prefix.
+    """Return the call with this ID, also a queued one; a prefix finds those in the database.
 
     Raises:
         NotFound: there is none.
@@ -78,6 +78,7 @@ def find(control: Control, name: str) -> QueuedCall:
     try:
         call = calls.find(control, name)
     except NotFound:
+        name = calls.complete_id(control, name)
         if not is_id(name):
             raise
     else:  # a call that a function sent is on record during its delay
@@ -99,7 +100,7 @@ def find_first(control: Control, name: str) -> QueuedCall:
         control.may_read_messages(*control.limits())
     except Denied:
         with suppress(Denied):  # an account that may only call
-            if listed := _find_listed(control, RunId(name)):
+            if listed := _find_listed(control, RunId(calls.complete_id(control, name))):
                 return listed
     return find(control, name)
 
@@ -256,7 +257,7 @@ def records(control: Control, call: Call) -> CallRecords:
         sent=outputs,
         again=control.store.traffic.calls.replays([call.id]),
         events=newest_events,
-        tags=tags.of_run(control, call.run_id),
+        tags=due_labels.tags_of(control, call.run_id),
         dropped_sends=events.dropped_sends(control, call.id),
         sent_cuts=(cut,) if total > len(outputs) else (),
         event_cuts=event_cuts,

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from flowctl.errors import StateDenied
+from flowctl.errors import NotFound, StateDenied
 from flowctl.model.addresses import NO_QUEUE, QueueName, is_trash, queue_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
@@ -36,7 +36,12 @@ def read(control: Control, name: str) -> RunState:
     runs = control.store.traffic.runs
     if state := runs.state(name):
         return state
-    run_id = calls.find(control, name).run_id
+    try:
+        run_id = calls.find(control, name).run_id
+    except NotFound:
+        if state := runs.state(calls.complete_id(control, name)):
+            return state
+        raise
     return runs.state(run_id) or RunState(id=run_id)
 
 

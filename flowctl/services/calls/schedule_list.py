@@ -11,6 +11,7 @@ from flowctl.model.addresses import network_of, socket_of
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.model.networks.stored_schedules import StoredSchedule
 from flowctl.model.summaries import ScheduleRow
+from flowctl.planning.periods import due_time
 from flowctl.planning.schedule import next_due
 from flowctl.services.control import Control
 lazy from flowctl.planning import socket_state
@@ -21,6 +22,7 @@ def declared_by(control: Control, socket: Socket) -> StoredSchedule:
     """Return the schedule that a socket declares, also if no scheduler has copied it yet."""
     assert socket.spec.schedule is not None
     last = control.store.scheduling.last_fire(socket.queue)
+    last = last and due_time(socket.spec.schedule, last)
     return StoredSchedule(
         socket=socket.queue,
         schedule=socket.spec.schedule,
@@ -67,11 +69,12 @@ def rows_of(control: Control, schedules: Sequence[StoredSchedule]) -> list[Sched
                 due = _next_call(stored, now, has_leader=has_leader)
 
         is_hidden = stored.key and stored.socket in hidden
+        last_run = last_runs.get(stored.fire_name)
         row = ScheduleRow(
             socket_of(stored.socket),
             network_of(stored.socket),
             replace(stored.schedule, payload="") if is_hidden else stored.schedule,
-            last_runs.get(stored.fire_name),
+            last_run and due_time(stored.schedule, last_run),
             due,
             suspension or "",
             is_overdue=due is not None and due <= now,

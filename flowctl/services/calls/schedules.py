@@ -33,16 +33,16 @@ from flowctl.model.networks.stored_schedules import (
     ALL_KEYS,
     ScheduleFilter,
     StoredSchedule,
-    id_in,
 )
 from flowctl.model.summaries import ScheduleRow
+from flowctl.planning.periods import last_complete
 from flowctl.planning.schedule import due_in_zone, zone_of
 from flowctl.portable.celery.names import BEAT_PROCESSOR
 from flowctl.recipe.load import run_time_schedules
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 lazy from flowctl.services import change_log
-lazy from flowctl.services.calls import calls, keyed_schedules, schedule_list
+lazy from flowctl.services.calls import calls, due_labels, keyed_schedules, schedule_list
 lazy from flowctl.services.calls.argument_checks import check as check_arguments
 lazy from flowctl.services.networks import sockets
 lazy from flowctl.services.networks.network_edits import carry_out as carry_out_edit
@@ -296,6 +296,8 @@ def delete_keyed(control: Control, address: str) -> int:
 def fire(control: Control, address: str) -> CallId:
     """Call a socket now with the input of its schedule, and now as its due time.
 
+    With `period`, that is a send of the last complete period.
+
     Returns the ID of the call.
 
     Raises:
@@ -303,6 +305,12 @@ def fire(control: Control, address: str) -> CallId:
     """
     socket, stored = find(control, address)
     schedule = stored.schedule
+    if schedule.after:
+        label = last_complete(schedule, control.clock.now()).label
+        raise InvalidInput(
+            f"{socket.name} needs the results of the tasks in `after`",
+            remedy=f"flowctl schedule backfill {socket.address} --from {label}",
+        )
     payload = _arguments(schedule) if stored.key else calls.json_payload(schedule.payload)
     options = SendOptions(tags=stored.tags).with_due(due_in_zone(schedule, control.clock.now()))
     return calls.send(control, socket, [payload], options)[0]
@@ -311,16 +319,12 @@ def fire(control: Control, address: str) -> CallId:
 def due_of(control: Control, call: Call) -> Due:
     """Return the due time that a recorded call had; `NOT_DUE` if no schedule started it."""
     with suppress(NotFound):
-        while (fired := control.store.scheduling.fire_of(call.run_id)) is None:
+        while not (found := due_labels.of_runs(control, [call.run_id])):
             first = control.store.traffic.calls.get(call.run_id)
             if not first.replays:
                 return NOT_DUE
             call = control.store.traffic.calls.get(first.replays)
-        if schedule_id := id_in(fired.socket):
-            keyed = control.store.schedules.with_ids([schedule_id], with_payload=False)
-            return due_in_zone(keyed[0].schedule if keyed else Schedule(), fired.due_at)
-        socket = sockets.find(control, address_of_queue(fired.socket))
-        return due_in_zone(socket.spec.schedule or Schedule(), fired.due_at)
+        return found[call.run_id].due
     return NOT_DUE
 
 
@@ -330,7 +334,7 @@ def due_times(control: Control, calls: Sequence[Call]) -> dict[str, Due]:
     It needs few queries if most have none.
     """
     runs = sorted({call.run_id for call in calls})
-    likely = set(control.store.scheduling.schedules_of(runs))
+    likely = set(due_labels.of_runs(control, runs))
     likely |= {first.id for first in control.store.traffic.calls.ended_calls(runs) if first.replays}
     return {call.id: due_of(control, call) for call in calls if call.run_id in likely}
 

@@ -44,6 +44,7 @@ from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.local.prompt_marker import RunningTime
 from flowctl.services.local.run_recipe import RunResults
+lazy from flowctl.services.calls import period_sends
 lazy from flowctl.services.local import run_recipe
 lazy from flowctl.services.networks import recipe_reading, sockets
 lazy from flowctl.services.queues import backlog
@@ -138,7 +139,11 @@ def _begin(
         due = due_in_zone(schedule, control.clock.now()) if schedule else NOT_DUE
         options = SendOptions(run_id=run_id).with_due(due)
 
-        for payload in sendable(control, spec.name, feed.payloads):
+        payloads = feed.payloads
+        if socket.spec.has_period:
+            payloads = period_sends.with_periods(socket, payloads, control.clock.now())
+
+        for payload in sendable(control, spec.name, payloads):
             message = Message.first(
                 CallId(new_id()),
                 payload,
@@ -146,6 +151,9 @@ def _begin(
                 sent_at=control.clock.now(),
                 argument=payload.argument,
             )
+
+            if socket.spec.has_period:
+                message = period_sends.with_due(socket, message, control.clock.now())
 
             tickets = tuple(
                 issue(collector, message.id) for collector in around if collector.generator
@@ -169,7 +177,7 @@ def _fires(spec: NetworkSpec) -> list[SocketInputs]:
         )
         for processor in spec.processors
         for socket in processor.sockets
-        if socket.schedule is not None
+        if socket.schedule is not None and not socket.schedule.after
     ]
 
 

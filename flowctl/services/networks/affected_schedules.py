@@ -7,7 +7,7 @@ from flowctl.errors import StateDenied
 from flowctl.model.addresses import QueueName, SocketName, socket_of
 from flowctl.model.calls.canvas import Step
 from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.networks.flow import Argument
+from flowctl.model.networks.flow import Argument, SocketSpec
 from flowctl.model.networks.stored_schedules import ScheduleFilter
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
@@ -29,6 +29,13 @@ def stranded_by(control: Control, changes: Changes) -> Iterator[tuple[QueueName,
             count = control.store.schedules.count(ScheduleFilter(socket=queue))
             verb = "calls" if count == 1 else "call"
             yield queue, f"{plural(count, 'run-time schedule')} {verb} {name}"
+
+
+def check_periods(control: Control, changes: Changes) -> None:
+    """Refuse a `period` while older daemons run: they would call the task without it."""
+    sockets = (change.after for change in changes.changes)
+    if any(isinstance(socket, SocketSpec) and socket.has_period for socket in sockets):
+        control.store.fleet.refuse_older_daemons("`period`")
 
 
 def deletion_warnings(control: Control, network: str) -> Iterator[str]:

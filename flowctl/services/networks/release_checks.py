@@ -217,6 +217,7 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
     Refuses(lambda _control, plan: reserved_names.check(plan), spares_undo=True),
     Refuses(lambda control, plan: foreign_queues.check(control, plan.changes)),
     Refuses(lambda control, plan: affected.check_queue_limits(control, plan.changes)),
+    Refuses(lambda control, plan: affected_schedules.check_periods(control, plan.changes)),
     Refuses(lambda control, plan: waiting_work.check(control, plan)),
     Refuses(lambda control, plan: risky_changes.check(control, plan)),
     # What is left to do.

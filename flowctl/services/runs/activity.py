@@ -11,8 +11,8 @@ from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL
 from flowctl.model.summaries import Activity, FailedCall, LatestFailure
 from flowctl.services.control import Control
+lazy from flowctl.services.calls import due_labels
 lazy from flowctl.services.networks import versions
-lazy from flowctl.services.records import tags
 lazy from flowctl.services.repairs import failed_calls
 
 CALLS = 60
@@ -83,7 +83,7 @@ def failed_call(control: Control, call: Call) -> FailedCall:
         code, version = of_task or processor.spec.source.code, processor.network_version
 
     given = _inputs(control, [call], cut=True).get(call.id)
-    return FailedCall(call, given, tags.of_run(control, call.run_id), code, version)
+    return FailedCall(call, given, due_labels.tags_of(control, call.run_id), code, version)
 
 
 def _newest_calls(control: Control, subject: Subject, limit: int) -> Sequence[Call]:

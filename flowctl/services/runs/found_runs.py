@@ -40,7 +40,7 @@ from flowctl.services.calls.run_states import Run
 from flowctl.services.control import Control
 from flowctl.services.runs.queue_readings import QueueReadings
 lazy from flowctl.services import object_names
-lazy from flowctl.services.calls import calls, queued, run_states
+lazy from flowctl.services.calls import calls, due_labels, queued, run_states
 lazy from flowctl.services.cluster import health
 lazy from flowctl.services.networks import renamed_queues
 lazy from flowctl.services.queues import stored_calls
@@ -112,7 +112,7 @@ def describe(control: Control, match: Match, queues: QueueReadings | None = None
         calls=totals[0].calls if totals else 0,
         status=locations[0].status,
         places=tuple(locations),
-        tags=tuple(tags.of_run(control, match.run_id)),
+        tags=tuple(due_labels.tags_of(control, match.run_id)),
         key=match.key,
     )
 

@@ -31,7 +31,7 @@ from flowctl.model.listed_runs import ListedRun
 from flowctl.model.summaries import RunRow
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-lazy from flowctl.services.calls import run_summaries
+lazy from flowctl.services.calls import due_labels, run_summaries
 lazy from flowctl.services.networks import sockets
 lazy from flowctl.services.records import call_pages, events, tags
 lazy from flowctl.services.repairs import earlier_replays, failed_calls
@@ -364,6 +364,7 @@ def _with_details(control: Control, runs: Sequence[ListedRun]) -> list[ListedRun
     """Return runs with their tags, parts, approvals, latest failures and replays."""
     run_ids = [run.id for run in runs]
     run_tags = tags.of_runs(control, run_ids)
+    due = due_labels.labels(control, run_ids)
     parts = run_summaries.parts_of_runs(
         control, [run.id for run in runs if run.calls + run.open > 1]
     )
@@ -390,6 +391,7 @@ def _with_details(control: Control, runs: Sequence[ListedRun]) -> list[ListedRun
     return [
         structs.replace(
             run,
+            due=due.get(run.id),
             tags=tuple(run_tags.get(run.id, ())),
             parts=parts.get(run.id, {}),
             approvals=tuple(approvals.get(RunId(run.id), ())),

@@ -29,8 +29,8 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.control import Control
 from flowctl.services.runs.queued_steps import TaskDefinitions
 from flowctl.services.runs.run_loader import Page, RunLoader, keeping_time
-lazy from flowctl.services.calls import calls, queued, run_states
-lazy from flowctl.services.records import separate_runs, tags
+lazy from flowctl.services.calls import calls, due_labels, queued, run_states
+lazy from flowctl.services.records import separate_runs
 lazy from flowctl.services.waits import waits
 
 MOST_MATCHES = 200
@@ -116,7 +116,7 @@ class RunReader:
             tree=tree,
             state=state,
             calls=_count_loaded(tree) if loader.is_whole else _count_stored(control, state),
-            tags=tags.of_run(control, state.id),
+            tags=due_labels.tags_of(control, state.id),
             separate=separate_runs.started_by(control, tree.records.calls),
             start=self._start,
             search=search.text,
@@ -231,7 +231,7 @@ def _before_first_record(control: Control, first: queued.QueuedCall) -> TracedRu
         tree=build_tree(records),
         state=state,
         calls=1,
-        tags=tags.of_run(control, state.id),
+        tags=due_labels.tags_of(control, state.id),
         waits={call.id: first.waits} if first.waits else {},
         task_names=TaskDefinitions(control).names,
         details=CallDetails(call, first.given),

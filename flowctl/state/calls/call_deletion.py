@@ -25,6 +25,7 @@ from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, EventRow
 from flowctl.state.records.retention import Period
 from flowctl.state.records.tags import forget_tags
 lazy from flowctl.state.db import catalogue, table_life
+lazy from flowctl.state.fleet import due_repairs
 lazy from flowctl.state.networks import canvas_deletion
 
 CHUNK = 1000
@@ -70,6 +71,7 @@ class CallDeletion(Repository):
         self._with_cancellations = with_cancellations
         self._turns = turns
         self._has_stopped = False
+        self._is_retention = False
 
     def delete(self, where: Sequence[Any], limit: int, chunk: int = CHUNK) -> int:
         """Delete at most `limit` of the calls that match all conditions; return their number."""
@@ -85,6 +87,7 @@ class CallDeletion(Repository):
         self, before: datetime, network: str, where: Callable[[Period], Sequence[Any]], limit: int
     ) -> int:
         """Do the same for the calls before a time, with the conditions for each period."""
+        self._is_retention = True
         total = 0
         while True:
             at_start = total
@@ -130,6 +133,10 @@ class CallDeletion(Repository):
         if self._with_cancellations and "dropped" in used:
             # The message of a call that no worker has ended may still be queued.
             forget_cancelled(database, [row[:3] for row in rows if not row.is_unrun])
+        if not self._is_retention:
+            due_repairs.erase_payloads(
+                database, {id_ for row in rows for id_ in (row.id, row.run_id)}
+            )
         patterns = _delete_canvases(database, rows) if used.intersection(_OF_CANVASES) else []
         deleted = _delete_records(database, [*rows, *patterns], used)
         return _Step(deleted, is_last=len(rows) < limit or not deleted)

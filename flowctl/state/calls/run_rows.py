@@ -16,6 +16,7 @@ from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from zlib import crc32
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import RunId
@@ -39,7 +40,7 @@ AND (SELECT COUNT(*) FROM (SELECT 1 FROM call WHERE run_id = {0} LIMIT {1} + 1) 
 
 def may_have_row(message: Message) -> bool:
     """Return whether the end of a message's call closes a row; no other message may get one."""
-    return message.scheduled or str(message.id) != message.run_id
+    return message.scheduled or bool(message.due) or str(message.id) != message.run_id
 
 
 def open_calls(database: Database, messages: Iterable[Outgoing]) -> None:
@@ -52,6 +53,12 @@ def open_calls(database: Database, messages: Iterable[Outgoing]) -> None:
     if rows:
         # Sorted, so that transactions lock the rows in the same order.
         insert_new(database, "queued_call", _QUEUED, sorted(rows))
+
+
+def open_received(database: Database, queue: QueueName, message: Message) -> None:
+    """Note a call that a worker has received, and will record."""
+    row = (message.run_id, message.id, queue, message.parent, message.cleans_up)
+    insert_new(database, "queued_call", _QUEUED, [row])
 
 
 def close_calls(database: Database, calls: Iterable[CallInRun]) -> None:

@@ -53,6 +53,14 @@ _RECORDED_AS = {
     RunStatus.CANCELLED: (CallStatus.CANCELLED,),
 }
 _SILENT = (AgentStatus.SUSPECT, AgentStatus.LOST)
+_BEGINNING_WITH = [
+    f"SELECT run_id FROM {table} WHERE {id_} >= {{0}} AND {id_} < {{1}} AND {call} = run_id LIMIT 2"
+    for table, id_, call in (
+        ("queued_call", "run_id", "call_id"),
+        ("held_call", "call_id", "call_id"),
+        ("timer", "message_id", "message_id"),
+    )
+]
 _UNDECIDED = f"""SELECT run_id, id FROM call
 WHERE run_id = {{0}} AND {IS_UNFINISHED} AND status = 'waiting'
 AND EXISTS (SELECT 1 FROM held_call WHERE call_id = call.id AND reason <> 'ended'
@@ -130,6 +138,13 @@ class RunSearch(Repository):
                 )
                 firsts[call_id] = calls, moment(since) if since else None
         return list(firsts.values())
+
+    @reading
+    def beginning_with(self, prefix: str) -> list[RunId]:
+        """Return up to two runs with such an ID whose first call was sent or is held."""
+        looks = [(prefix, prefix + "\U0010ffff")]
+        rows = (row for query in _BEGINNING_WITH for row in look_up(self.database, query, looks))
+        return sorted({run_id for (run_id,) in rows})[:2]
 
     @reading
     def known(self, run_ids: Collection[RunId]) -> set[RunId]:

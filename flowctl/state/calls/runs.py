@@ -91,6 +91,10 @@ outputs, {FAILS_WITH_STEP},
 CASE WHEN replays = '' THEN parent ELSE '' END, canvas
 FROM call WHERE run_id = {{0}}"""
 """A caller sees no steps, so the call that waits for them counts as running."""
+_SCHEDULE_OF_RUN = (
+    "SELECT socket FROM fire WHERE call_id = opened.run_id AND backfill_id = '' LIMIT 1"
+)
+"""The runs of backfills hold no schedule."""
 # The candidates are the open calls of all runs while these are few, and else the schedule's past.
 # The orders keep the planner on indexes, which have no ended calls between the open ones.
 # With EXISTS, Postgres may read the open calls of all runs.
@@ -102,15 +106,15 @@ _OPEN_SCHEDULED = f"""WITH opened AS (
 ), few AS (SELECT COUNT(*) < {{2}} AS is_all FROM opened)
 SELECT run_id FROM (
     SELECT run_id FROM opened WHERE (SELECT is_all FROM few)
-    AND (SELECT socket FROM fire WHERE call_id = opened.run_id LIMIT 1) = {{0}}
+    AND ({_SCHEDULE_OF_RUN}) = {{0}}
     UNION ALL SELECT call_id FROM (
-        SELECT call_id FROM fire WHERE socket = {{0}} AND call_id <> '' ORDER BY due_at DESC
-        LIMIT (SELECT CASE WHEN is_all THEN 0 ELSE {{1}} END FROM few)
+        SELECT call_id FROM fire WHERE socket = {{0}} AND call_id <> '' AND backfill_id = ''
+        ORDER BY due_at DESC LIMIT (SELECT CASE WHEN is_all THEN 0 ELSE {{1}} END FROM few)
     ) AS fired
 ) AS candidate
 WHERE (SELECT 1 FROM queued_call WHERE run_id = candidate.run_id LIMIT 1) IS NOT NULL
 OR (SELECT 1 FROM call WHERE run_id = candidate.run_id AND {IS_OPEN_CALL} LIMIT 1) IS NOT NULL"""
-_OPEN_RUNS = f"""SELECT run_id, (SELECT socket FROM fire WHERE call_id = opened.run_id LIMIT 1)
+_OPEN_RUNS = f"""SELECT run_id, ({_SCHEDULE_OF_RUN})
 FROM (
     SELECT run_id FROM (SELECT run_id FROM queued_call ORDER BY run_id LIMIT {{0}}) AS sent
     UNION ALL SELECT run_id FROM (

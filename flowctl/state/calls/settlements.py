@@ -23,6 +23,7 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import among, select, write_events
 from flowctl.state.db.traffic_tables import SettlementRow
 lazy from flowctl.state.calls import call_ancestry
+lazy from flowctl.state.fleet import due_repairs
 
 _RECORD = 'SELECT id, network, run_id, status FROM "call" WHERE id = {0}'
 
@@ -86,6 +87,9 @@ class Settlements(Repository):
             if row.has_new_call
         ]
         write_events(database, events)
+
+        replays = {row.call_id: row.successor for row in recorded if row.kind in _AS_NEW_RUN}
+        due_repairs.reopen(database, {run_id for _, run_id in places.values()}, replays)
 
     @reading
     def of_calls(self, ids: Collection[str]) -> list[Settlement]:

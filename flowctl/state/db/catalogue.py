@@ -1444,15 +1444,16 @@ FIRE = Declaration(
     payloads=Payloads(("result", "reason")),
     rights=Rights(
         writes={
-            "send": "DELETE",
-            "operate": "INSERT, UPDATE (call_id, waiting_since, backfill)",
-            "develop": "UPDATE (socket), DELETE",
-            "administer": "DELETE",
-            "agent": "DELETE",
+            # A repair reopens the record, and a deletion of calls erases its payloads.
+            "send": "UPDATE (call_id, outcome, result, result_type, reason), DELETE",
+            "operate": "INSERT, UPDATE",
+            "develop": "UPDATE, DELETE",
+            "administer": "UPDATE, DELETE",  # outcomes are recorded before calls are deleted
+            "agent": _ALL,  # a worker enters a period that was sent
             "scheduler": _ALL,
         },
         limits={
-            "INSERT": "backfill OR flowctl_may('scheduler')",
+            "INSERT": "backfill OR flowctl_may('scheduler') OR flowctl_may('agent')",
             # A sender deletes the due times of a run-time schedule together with the schedule.
             "DELETE": f"schedule_id IS NOT NULL OR {_MAINTAINS_SCHEDULES}"
             " OR (SELECT flowctl_may('agent'))",
@@ -1465,6 +1466,26 @@ FIRE = Declaration(
     renaming=ByCode("networks/name_changes.py", "The due times of two sockets are never merged."),
     deletion=Deletion.PURGED,
     retention=ByCode("fleet/scheduling.py", "The last due times of each socket are kept."),
+    backup=Backup.RESTORED,
+)
+
+FORMER_RUN = Declaration(
+    table=traffic_tables.FormerRunRow,
+    network=InFullName("socket"),
+    names={"socket": Name.FULL_SOCKET},
+    rights=Rights(
+        writes={
+            "send": "INSERT, DELETE",
+            "operate": "INSERT, DELETE",
+            "develop": "INSERT, UPDATE (socket), DELETE",
+            "administer": "DELETE",
+            "agent": "INSERT",
+            "scheduler": "INSERT, DELETE",
+        },
+    ),
+    renaming=ByCode("networks/name_changes.py", "It follows the due times."),
+    deletion=Deletion.PURGED,
+    retention=Retention.WITH_CALL,
     backup=Backup.RESTORED,
 )
 

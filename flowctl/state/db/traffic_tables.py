@@ -518,9 +518,20 @@ class FireRow(Table):
     result_type = TextField()
     steps = JsonColumn(tuple[StepOutcome, ...])
     upstream = JsonColumn(tuple[UpstreamRun, ...])
+    alert_until = TimeColumn(null=True)
+    follows_gap = BooleanField()
 
     class Meta:
         primary_key = CompositeKey("socket", "due_at")
+
+
+class FormerRunRow(Table):
+    """The due times of the runs that a later run has replaced in `fire`."""
+
+    call_id = TextField(primary_key=True)
+    socket = TextField()
+    due_at = TimeColumn()
+    period = TextField()
 
 
 class BackfillRow(Table):
@@ -528,6 +539,7 @@ class BackfillRow(Table):
 
     id = TextField(primary_key=True)
     socket = TextField()
+    period = TextField()
     times = JsonColumn(list[int])
     total = BigIntegerField()
     released = BigIntegerField()

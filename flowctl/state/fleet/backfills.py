@@ -59,6 +59,7 @@ class Backfills(Repository):
         """Delete backfills; their released runs continue."""
         bump_revision(self.database)
         self.finish(ids)
+        DueRecords(self.database).unblock(ids, "its backfill was cancelled")
 
     @writing
     def finish(self, ids: Collection[str]) -> None:

@@ -12,20 +12,25 @@ from typing import Any
 from peewee import SQL
 
 from flowctl.model.addresses import QueueName
-from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.due_records import DueOutcome, DueRecord
+from flowctl.model.ids import CallId
 from flowctl.model.networks.stored_schedules import id_in
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks, insert_new
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import among, check_term, select, update
+from flowctl.state.db.rows import among, bump_revision, check_term, count, select, update
 from flowctl.state.db.traffic_tables import FireRow as Row
+from flowctl.state.db.traffic_tables import FormerRunRow
+from flowctl.state.fleet.due_repairs import keep_former
+lazy from flowctl.state.calls import redone_failures, run_rows
 
 # SQLite uses a partial index only if the query repeats its condition.
 IS_RUNNING = SQL("outcome = '' AND call_id <> ''")
 _IS_BLOCKED = SQL("outcome = 'blocked'")
+_IS_OPEN_OF_BACKFILL = SQL("outcome = '' AND backfill_id <> ''")
 _PLAIN = ("socket", "due_at", "period", "backfill_id", "sent_at", "ended_at", "version")
 _DETAILS = ("steps", "upstream")
 _PAYLOADS = (Row.reason, Row.result, Row.result_type)
@@ -59,6 +64,33 @@ class DueRecords(Repository):
         }
 
     @reading
+    def former_runs(self, run_ids: Collection[str]) -> dict[str, DueRecord]:
+        """Return the due times of those runs that a later run has replaced, without outcomes."""
+        row = FormerRunRow
+        fields = [row.call_id, row.socket, row.due_at, row.period]
+        return {
+            run_id: DueRecord(
+                socket=name, due_at=due, period=period, run_id=run_id, outcome=DueOutcome.UNKNOWN
+            )
+            for chunk in chunks(sorted(run_ids))
+            for run_id, name, due, period in select(
+                self.database, fields, among(self.database, row.call_id, chunk)
+            )
+        }
+
+    @reading
+    def alerting(self, now: datetime, limit: int) -> list[DueRecord]:
+        """Return skipped due times that still raise an alert."""
+        where = SQL("alert_until IS NOT NULL"), Row.alert_until > now
+        return self._load(*where, order=[Row.alert_until.desc()], limit=limit)
+
+    @reading
+    def count_running(self, backfill_id: str) -> int:
+        """Return the number of runs of a backfill that have no outcome yet."""
+        where = _IS_OPEN_OF_BACKFILL, Row.backfill_id == backfill_id, Row.call_id != ""
+        return count(self.database, Row, *where)
+
+    @reading
     def running(self, after: str = "", limit: int | None = None) -> list[DueRecord]:
         """Return the records whose runs have no outcome yet, in the order of the runs."""
         return self._load(IS_RUNNING, Row.call_id > after, order=[Row.call_id], limit=limit)
@@ -80,7 +112,8 @@ class DueRecords(Repository):
         """Write a record, and the first messages of its run into the outbox.
 
         `replaces` is the record as the caller has read it. If it has changed since, nothing is
-        written, and the result is False.
+        written, and the result is False. The new run settles the failures of the former one, as a
+        replay does, so that no retry can run beside it.
 
         Raises:
             Conflict: another term has begun.
@@ -98,11 +131,34 @@ class DueRecords(Repository):
         if present != [expected]:
             return False
 
+        former = replaces.run_id if replaces else ""
+        if former:
+            keep_former(database, former)
+
         start = {name: getattr(new, name) for name in ("period", "backfill_id", "sent_at")}
         run = {"call_id": new.run_id, "waiting_since": None, "upstream": new.upstream}
-        update(database, Row, is_same, **start, **run, **_end_of(new))
+        update(database, Row, is_same, **start, **run, **_end_of(new), alert_until=None)
         put(database, [(outgoing.queue, outgoing) for outgoing in messages])
+        if former and new.run_id and expected[0] is not DueOutcome.GOOD:
+            redone_failures.record_replays(database, {CallId(former): CallId(new.run_id)})
         return True
+
+    @writing
+    def claim(
+        self, new: DueRecord, queue: QueueName, received: Message, *, replaces: DueRecord | None
+    ) -> bool:
+        """Do the same as `start` for a message that a worker has received."""
+        bump_revision(self.database)  # wakes the scheduler, which watches the run
+        if not self.start(new, [], replaces=replaces):
+            return False
+        run_rows.open_received(self.database, queue, received)
+        return True
+
+    @writing
+    def unblock(self, backfill_ids: Collection[str], reason: str) -> None:
+        """Skip the periods of these backfills that wait for those of `after`."""
+        where = [_IS_BLOCKED, among(self.database, Row.backfill_id, backfill_ids)]
+        update(self.database, Row, where, outcome="", reason=reason)
 
     @writing
     def end(self, records: Sequence[DueRecord]) -> None:

@@ -199,9 +199,8 @@ class Schedules(Repository):
             update(self.database, Row, [among(self.database, Row.id, ids)], **position)
 
         fires = [fired for step in valid for fired in step.fires]
-        written = Scheduling(self.database).fire(fires, term=None)
         # A message written by an earlier leader may be in transit: only the outbox knows.
-        return valid, [sent for _, sent in fires if sent and written == len(fires)]
+        return valid, [sent for _, sent in Scheduling(self.database).record_fires(fires) if sent]
 
     @reading
     def held_sockets(self) -> list[QueueName]:

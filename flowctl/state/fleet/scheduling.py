@@ -3,7 +3,8 @@
 The term grows with each new holder of the lease.
 
 The table `fire` has a row for each due time of a schedule. With a `call_id`, the call was sent.
-Without one, the call waits if `waiting_since` is set, and was skipped otherwise.
+Without one, the call waits if `waiting_since` is set, and was skipped otherwise. `due_records.py`
+reads the rows with their outcomes.
 
 The due times of a run-time schedule have a `schedule_id`. There may be millions of them, so
 `expire` does not read them: a schedule deletes its old due times when it records new ones.
@@ -18,17 +19,16 @@ from peewee import SQL, fn
 
 from flowctl.model.addresses import QueueName, split_queue
 from flowctl.model.calls.messages import Outgoing
+from flowctl.model.cluster.due_records import DueOutcome, DueRecord
 from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.fleet import Lease
 from flowctl.model.cluster.reports import Fire, Sample
 from flowctl.model.networks.stored_schedules import id_in
-from flowctl.model.states import CallStatus
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks, insert_rows, look_up
 from flowctl.state.db.database import Repository, reading, telemetry_writing, writing
 from flowctl.state.db.fields import micros, moment
 from flowctl.state.db.rows import (
-    bump_revision,
     check_term,
     delete,
     load,
@@ -39,22 +39,29 @@ from flowctl.state.db.rows import (
     within,
 )
 from flowctl.state.db.tables import SocketRow
-from flowctl.state.db.traffic_tables import CallRow, FireRow, LeaseRow, SampleRow
+from flowctl.state.db.traffic_tables import FireRow, LeaseRow, SampleRow
+from flowctl.state.fleet.due_records import DueRecords
 
-KEPT_RUNS = 1000
-"""Due times of each socket that are kept at any age, so that a backfill knows what has run."""
-KEPT_RUNS_OF_KEY = 100
+KEPT_RUNS = 30_000
+"""Due times of each socket that are kept at any age; its periods are never deleted."""
+KEPT_RUNS_OF_KEY = 400
 """The same for a run-time schedule, which also keeps all due times of the last day."""
 _TRIM_EVERY = 16
 """A run-time schedule deletes its old due times at about one in so many new ones."""
 _IS_DECLARED = SQL("schedule_id IS NULL")
 _LEADER = LeaseRow.name == "leader"
 _WAITS = FireRow.waiting_since.is_null(is_null=False)
-_FIRE_COLUMNS = ("socket", "due_at", "call_id", "sent_at", "waiting_since", "backfill")
-_RECORD_FIRE = f"""INSERT INTO fire ({", ".join(_FIRE_COLUMNS)}, schedule_id)
-VALUES ({", ".join("{0}" for _ in _FIRE_COLUMNS)}, {{0}}) ON CONFLICT (socket, due_at) DO UPDATE
-SET call_id = excluded.call_id, sent_at = excluded.sent_at, waiting_since = excluded.waiting_since
+_FIRE_COLUMNS = (
+    *("socket", "due_at", "call_id", "sent_at", "waiting_since", "backfill"),
+    *("period", "reason", "alert_until"),
+)
+_RECORD_FIRE = f"""INSERT INTO fire ({", ".join(_FIRE_COLUMNS)}, schedule_id, outcome)
+VALUES ({", ".join("{0}" for _ in _FIRE_COLUMNS)}, {{0}}, {{0}}) ON CONFLICT (socket, due_at)
+DO UPDATE SET call_id = excluded.call_id, sent_at = excluded.sent_at,
+waiting_since = excluded.waiting_since, outcome = excluded.outcome, reason = excluded.reason
 WHERE fire.waiting_since IS NOT NULL"""
+_HAS_NO_PERIOD = FireRow.period == ""
+_FOLLOWS_GAP = SQL("follows_gap")
 
 
 class Scheduling(Repository):
@@ -127,48 +134,24 @@ class Scheduling(Repository):
             Conflict: another term has begun.
         """
         check_term(self.database, term)
+        return len(self.record_fires(fires))
+
+    def record_fires(
+        self, fires: Sequence[tuple[Fire, Outgoing | None]]
+    ) -> list[tuple[Fire, Outgoing | None]]:
+        """Do the same in the present transaction, and return those that were new."""
         new = [(fire, outgoing) for fire, outgoing in fires if self._first(fire)]
         put(self.database, [(outgoing.queue, outgoing) for _, outgoing in new if outgoing])
         for name in {fire.socket for fire, _ in new if _is_time_to_trim(fire)}:
             self._trim(name)
-        return len(new)
-
-    @writing
-    def backfill(self, socket: QueueName, due_times: Sequence[datetime]) -> None:
-        """Let the scheduler run due times of a socket, including skipped or cancelled ones."""
-        bump_revision(self.database)  # wakes the scheduler
-        now = micros(self.database.clock.now())
-        rows = [(socket, id_in(socket) or None, micros(due), "", now, True) for due in due_times]
-        names = ("socket", "schedule_id", "due_at", "call_id", "waiting_since", "backfill")
-        again = ", ".join(f"{name} = excluded.{name}" for name in names[-3:])
-        # The scheduler may have sent a due time since the caller read it.
-        rule = (
-            f"ON CONFLICT (socket, due_at) DO UPDATE SET {again} WHERE fire.call_id = '' OR EXISTS"
-            f" (SELECT 1 FROM call WHERE id = fire.call_id AND status = '{CallStatus.CANCELLED}')"
-        )
-        insert_rows(self.database, "fire", names, rows, rule)
-
-    @reading
-    def covered_times(self, socket: QueueName, start: datetime, end: datetime) -> list[datetime]:
-        """Return the due times in a range that wait or have an uncancelled call; oldest first."""
-        cancelled = CallRow.select(SQL("1")).where(
-            CallRow.id == FireRow.call_id, CallRow.status == CallStatus.CANCELLED
-        )
-        query = FireRow.select(FireRow.due_at).where(
-            FireRow.socket == socket,
-            FireRow.due_at >= start,
-            FireRow.due_at <= end,
-            _WAITS | ((FireRow.call_id != "") & ~fn.EXISTS(cancelled)),
-        )
-        return [due for (due,) in self.database.rows(query.order_by(FireRow.due_at))]
+        return new
 
     @reading
     def remembered_since(self, socket: QueueName) -> datetime | None:
-        """Return the oldest of the last `KEPT_RUNS` due times that ran; None if fewer have run."""
-        kept = KEPT_RUNS_OF_KEY if id_in(socket) else KEPT_RUNS
-        ran = FireRow.socket == socket, FireRow.call_id != ""
+        """Return the due time before which records were deleted; None if none were."""
+        where = _FOLLOWS_GAP, FireRow.socket == socket
         newest = [FireRow.due_at.desc()]
-        rows = select(self.database, [FireRow.due_at], *ran, order=newest, limit=1, offset=kept - 1)
+        rows = select(self.database, [FireRow.due_at], *where, order=newest, limit=1)
         return rows[0][0] if rows else None
 
     @reading
@@ -177,21 +160,10 @@ class Scheduling(Repository):
         return load(self.database, Fire, FireRow, _WAITS, order=(FireRow.due_at,))
 
     @reading
-    def fire_of(self, run_id: str) -> Fire | None:
-        """Return the due time at which a schedule started a run."""
-        return self._one_fire((FireRow.due_at,), FireRow.call_id == run_id)
-
-    @reading
     def schedules_of(self, run_ids: Sequence[str]) -> dict[str, QueueName]:
-        """Return the `fire_name` of the schedules that started some of these runs, by the run."""
-        query = "SELECT call_id, socket FROM fire WHERE call_id = {0}"
+        """Return the `fire_name` of the schedules that these runs can hold, by the run."""
+        query = "SELECT call_id, socket FROM fire WHERE call_id = {0} AND backfill_id = ''"
         return dict(look_up(self.database, query, [(run_id,) for run_id in run_ids]))
-
-    def _one_fire(self, order: Sequence[Any], *where: Any) -> Fire | None:
-        names = ("socket", "due_at", "call_id", "sent_at")
-        query = FireRow.select(*(getattr(FireRow, name) for name in names)).where(*where)
-        rows = self.database.rows(query.order_by(*order).limit(1))
-        return Fire(**dict(zip(names, rows[0], strict=True))) if rows else None
 
     @reading
     def last_fire(self, socket: QueueName, *, called: bool = False) -> datetime | None:
@@ -272,38 +244,73 @@ class Scheduling(Repository):
         )
         deleted = delete(self.database, FireRow, *is_old, FireRow.call_id == "", fn.EXISTS(newer))
 
-        is_removed = FireRow.socket.not_in(SocketRow.select(SocketRow.queue))
+        # `undo` can return a removed socket, which then knows its periods.
+        is_removed = FireRow.socket.not_in(SocketRow.select(SocketRow.queue)) & _HAS_NO_PERIOD
         last_used = fn.COALESCE(FireRow.sent_at, FireRow.waiting_since, FireRow.due_at)
         deleted += delete(
             self.database, FireRow, _IS_DECLARED, is_removed, last_used < micros(before)
         )
 
-        ran = FireRow.select(FireRow.socket).where(_IS_DECLARED, FireRow.call_id != "")
+        ran = FireRow.select(FireRow.socket).where(
+            _IS_DECLARED, _HAS_NO_PERIOD, FireRow.call_id != ""
+        )
         crowded = ran.group_by(FireRow.socket).having(fn.COUNT(SQL("*")) > KEPT_RUNS)
         for (socket,) in self.database.rows(crowded):
-            older = FireRow.socket == socket, FireRow.due_at < self.remembered_since(socket)
-            deleted += delete(self.database, FireRow, *is_old, *older)
+            deleted += self._forget_older(socket, KEPT_RUNS, before)
         return deleted
 
     def _trim(self, name: QueueName) -> None:
         """Delete the due times that a run-time schedule need not remember."""
-        is_unneeded = FireRow.call_id == ""
-        if remembered := self.remembered_since(name):
-            is_unneeded |= FireRow.due_at < remembered
-        is_old = _is_old(self.database.clock.now() - timedelta(days=1))
-        delete(self.database, FireRow, FireRow.socket == name, *is_old, is_unneeded)
+        before = self.database.clock.now() - timedelta(days=1)
+        is_skipped = FireRow.socket == name, FireRow.call_id == ""
+        delete(self.database, FireRow, *is_skipped, *_is_old(before))
+        self._forget_older(name, KEPT_RUNS_OF_KEY, before)
+
+    def _forget_older(self, name: QueueName, kept: int, before: datetime) -> int:
+        """Delete the old due times before the last `kept` runs, and mark where records begin."""
+        ran = FireRow.socket == name, FireRow.call_id != ""
+        newest = [FireRow.due_at.desc()]
+        rows = select(self.database, [FireRow.due_at], *ran, order=newest, limit=1, offset=kept - 1)
+        if not rows:
+            return 0
+
+        older = FireRow.socket == name, FireRow.due_at < rows[0][0]
+        if deleted := delete(self.database, FireRow, *older, *_is_old(before)):
+            is_oldest = [FireRow.socket == name, FireRow.due_at == rows[0][0]]
+            update(self.database, FireRow, is_oldest, follows_gap=True)
+        return deleted
 
     def _first(self, fire: Fire) -> bool:
         """Record a due time; return False if it was recorded before and does not wait."""
         values = [getattr(FireRow, name).db_value(getattr(fire, name)) for name in _FIRE_COLUMNS]
         sql = _RECORD_FIRE.format(self.database.driver.parameter)
-        if not self.database.execute(sql, [*values, id_in(fire.socket) or None]).rowcount:
+        values += [id_in(fire.socket) or None, DueOutcome.BLOCKED.value if fire.is_blocked else ""]
+        if not (self.database.execute(sql, values).rowcount or self._repeats_lost_period(fire)):
             return False
         if fire.missed:
             network, socket = split_queue(fire.socket)
             name = fire.subject or socket
             record(self.database, "schedule", name, "missed", fire.missed, network)
         return True
+
+    def _repeats_lost_period(self, fire: Fire) -> bool:
+        """Give a period its regular run, if an earlier send or backfill has not made it good."""
+        if not (fire.period and (fire.call_id or fire.is_blocked)):
+            return False
+        records = DueRecords(self.database)
+        old = records.get(fire.socket, fire.due_at)
+        if not (old and old.backfill_id and old.outcome.needs_run):
+            return False
+
+        new = DueRecord(
+            socket=fire.socket,
+            due_at=fire.due_at,
+            period=fire.period,
+            outcome=DueOutcome.BLOCKED if fire.is_blocked else DueOutcome.RUNNING,
+            run_id=fire.call_id,
+            sent_at=fire.sent_at,
+        )
+        return records.start(new, [], replaces=old)
 
     def _lease(self, *, locked: bool = False) -> Lease | None:
         leases = load(self.database, Lease, LeaseRow, _LEADER, locked=locked)
@@ -324,6 +331,8 @@ def _is_old(before: datetime) -> tuple[Any, ...]:
         FireRow.due_at < before,
         FireRow.sent_at.is_null() | (FireRow.sent_at < before),
         FireRow.waiting_since.is_null(),
+        FireRow.alert_until.is_null() | (FireRow.alert_until < before),
+        _HAS_NO_PERIOD,
     )
 
 

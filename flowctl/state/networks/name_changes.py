@@ -53,6 +53,7 @@ from flowctl.state.db.traffic_tables import (
     BackfillRow,
     CallRow,
     FireRow,
+    FormerRunRow,
     HeldCallRow,
     OutboxRow,
     ParkedMessageRow,
@@ -111,7 +112,7 @@ def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool =
         _delete_replaced_schedules(database, old, new)
         delete(database, FireRow, is_covered(FireRow.socket, new))
         delete(database, BackfillRow, is_covered(BackfillRow.socket, new))
-        for table in (ScheduleRow, FireRow, BackfillRow):
+        for table in (ScheduleRow, FireRow, FormerRunRow, BackfillRow):
             rename_in(database, table.socket, old, new)
 
     _rename_waiting(database, old, new, is_network=network != former_network)

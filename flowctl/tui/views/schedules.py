@@ -68,7 +68,9 @@ def _split_range(argument: str) -> tuple[str, str]:
 
 
 def _run_backfill(control: Control, target: Target, argument: str) -> str:
-    return backfills.request(control, target.address, *_split_range(argument)).sentence
+    planned = backfills.plan(control, target.address, *_split_range(argument))
+    backfills.submit(control, planned)
+    return planned.sentence
 
 
 def _backfill_arguments(target: Target, argument: str) -> list[str]:

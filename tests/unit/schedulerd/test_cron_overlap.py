@@ -6,18 +6,22 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.broker.base import QueueSpec
-from flowctl.errors import Denied, InvalidInput, Refused
+from flowctl.errors import Denied, InvalidInput, NotFound, Refused
+from flowctl.features.monitoring.jobs.skipped_times import skipped_readings
 from flowctl.features.monitoring.services import checks
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Role, Token
+from flowctl.model.cluster.reports import Fire
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.networks.locks import Lock
-from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
+from flowctl.model.networks.schedule import Catchup, Overlap, PeriodSize, Schedule
 from flowctl.model.states import CallStatus
 from flowctl.planning.placement import plan
 from flowctl.services import change_log
 from flowctl.services.calls import backfills, schedules
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.queues import queues
+from flowctl.services.records import retention
 from flowctl.services.repairs import handled_failures
 from flowctl.services.runs import run_cancellations
 from schedulerd.fleet.fleet_health import write_health
@@ -25,6 +29,7 @@ from schedulerd.schedules.cron import LONGEST, Cron
 from tests.support import approvals, stores
 
 QUEUE, SOCKET = "shop.parse.tick", "shop/parse.tick"
+EVER = datetime(2000, 1, 1, tzinfo=UTC), datetime(2100, 1, 1, tzinfo=UTC)
 EXCLUSIVE = [Overlap.SKIP, Overlap.QUEUE_ONE]
 
 
@@ -75,8 +80,15 @@ class Floor:
         findings = checks.run(checks.observe(self.control))
         return [finding.text for finding in findings if finding.check == "schedules"]
 
-    def backfill(self, start, end=""):
-        return backfills.request(self.control.for_user("cli"), SOCKET, start, end)
+    def backfill(self, start, end="", **options):
+        control = self.control.for_user("cli")
+        planned = backfills.plan(control, SOCKET, start, end, **options)
+        backfills.submit(control, planned)
+        return planned
+
+    def outcomes(self):
+        records = self.control.store.due_records.between(QUEUE, *EVER)
+        return [record.outcome for record in records]
 
 
 @pytest.fixture(params=["one leader", "a new leader each time"])
@@ -121,8 +133,8 @@ def test_queue_one_runs_the_latest_due_time_after_the_run(floor):
     floor.record(first.id, first.id)
     assert floor.after(1) == 1
     assert floor.dues() == ["2026-03-10T12:00:40+00:00"]
-    assert floor.after(1) == 0
-    assert floor.rest() == LONGEST
+    assert [floor.after(1), floor.after(1)] == [0, 0]
+    assert floor.outcomes() == ["good", "skipped", "skipped", "good"]
     assert len(floor.notes()) == 2
 
 
@@ -255,7 +267,8 @@ def test_a_backfill_runs_each_due_time_once(floor):
     floor.control.store.scheduling.expire(floor.clock.now() + timedelta(days=365))
     done = floor.backfill("2026-03-08", "2027-01-01")
     assert done.sentence == (
-        "parse.tick: 1 run queued for 2026-03-10T00:00:00+09:00; 3 due times already run or queued"
+        "parse.tick: 1 due time queued (1 missing), 2026-03-10T00:00:00+09:00, 3 at once; "
+        "left as they are: 3 good"
     )
     assert floor.after(1) == 1
     assert [entry.action for entry in change_log.history(floor.control)] == ["backfill"] * 2
@@ -263,33 +276,148 @@ def test_a_backfill_runs_each_due_time_once(floor):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("overlap", EXCLUSIVE)
-def test_a_backfill_respects_overlap_and_a_pause_stops_it(floor, overlap):
+def test_a_backfill_runs_one_at_a_time_and_never_skips_the_present_time(floor, overlap):
     floor.schedule(cron="@daily", overlap=overlap)
-    floor.backfill("2026-03-01", "2026-03-04")
+    floor.backfill("2026-03-01", "2026-03-02")
     assert [floor.after(1), floor.after(9)] == [1, 0]
-    assert floor.dues() == ["2026-03-01T00:00:00+00:00"]
-    assert floor.after(1) == 1
-    (cancelled,) = floor.take(CallStatus.CANCELLED)
-    floor.schedule(cron="@daily", overlap=overlap, paused=True)
-    assert floor.after(1) == 0
-    assert [due.day for due in floor.backfill("2026-03-01", "2026-03-04").due] == [2, 3, 4]
-    assert floor.after(1) == 1
-    (again,) = floor.take()
-    assert (again.due, again.id == cancelled.id) == (cancelled.due, False)
+    (old,) = floor.take(CallStatus.RUNNING)
+
+    assert floor.after(12 * 3600 - 10) == 1
+    (present,) = floor.take(CallStatus.RUNNING)
+    assert (old.priority, present.priority, present.due[:10]) == ("low", "", "2026-03-11")
+
+    floor.record(old.id, old.id)
+    assert [floor.after(9), floor.after(9)] == [0, 0]
+    floor.record(present.id, present.id)
+    assert floor.after(9) + floor.after(9) == 1
+
+
+@pytest.mark.slow
+def test_a_pause_of_the_schedule_holds_a_backfill_until_the_request_is_repeated(floor):
+    floor.schedule(cron="@daily")
+    floor.backfill("2026-03-01", "2026-03-05", at_once=2)
+    assert floor.after(1) == 2
+    floor.schedule(cron="@daily", paused=True)
+    first = floor.take(CallStatus.CANCELLED)
+    assert not any(message.scheduled for message in first)
+    assert [floor.after(1), floor.after(1)] == [0, 0]
+
+    repeated = floor.backfill("2026-03-01", "2026-03-05")
+    assert (repeated.running, repeated.staying) == ({"cancelled": 2}, {"queued": 3})
+    dues = [due for _ in range(4) if floor.after(1) for due in floor.dues()]
+    assert sorted(due[8:10] for due in dues) == ["01", "02", "03", "04", "05"]
+
+
+@pytest.mark.slow
+def test_a_backfill_is_paused_resumed_and_cancelled_apart_from_its_schedule(plain):
+    plain.schedule(cron="@daily")
+    plain.backfill("2026-03-01", "2026-03-09", at_once=1)
+    assert plain.after(1) == 1
+    plain.take(CallStatus.FAILED)
+    assert plain.after(1) == 1
+
+    control = plain.control.for_user("cli")
+    assert "paused with 7 left" in backfills.change(control, SOCKET, "pause")
+    plain.take()
+    assert [plain.after(1), plain.after(12 * 3600 - 3)] == [0, 1]
+    backfills.change(control, SOCKET, "resume", 2)
+    assert plain.after(1) == 2
+    backfills.change(control, SOCKET, "cancel")
+    plain.take()
+    assert [plain.after(1), plain.after(1)] == [0, 0]
+    assert plain.outcomes() == ["failed", "good", "good", "good", "good"]
+    with pytest.raises(NotFound):
+        backfills.change(control, SOCKET, "resume")
 
 
 def test_a_backfill_does_not_repeat_a_due_time_that_was_sent_meanwhile(plain):
     plain.schedule(every=10)
-    assert plain.after(10) == 1
-    plain.control.store.scheduling.backfill(QUEUE, [plain.clock.now()])
-    assert plain.after(1) == 0
+    plain.clock.pass_(10)
+    assert len(plain.backfill("5s").due) == 1
+    assert [plain.after(0), plain.after(1), plain.after(1)] == [1, 0, 0]
+    assert plain.control.store.backfills.find() == []
 
 
 @pytest.mark.slow
-def test_a_long_backfill_is_sent_in_parts(plain):
-    plain.schedule(cron="* * * * *")
-    plain.backfill("2026-03-09", "2026-03-09")
-    assert [plain.after(0) for _ in range(3)] == [1000, 440, 0]
+def test_a_long_backfill_holds_only_its_open_runs(plain):
+    plain.schedule(period=PeriodSize.HOUR)
+    assert len(plain.backfill("2025-01-01", "2026-02-28").due) == 10_176
+    assert [plain.after(1), plain.after(1)] == [3, 0]
+    assert plain.outcomes() == ["running"] * 3
+
+
+@pytest.mark.slow
+def test_nothing_is_read_once_all_runs_have_ended(plain, monkeypatch):
+    plain.schedule(cron="@daily")
+    plain.backfill("2026-03-01", "2026-03-01")
+    plain.after(1)
+    plain.take()
+    plain.after(1)
+    monkeypatch.delattr("flowctl.state.fleet.due_records.DueRecords.running")
+    monkeypatch.delattr("flowctl.state.fleet.backfills.Backfills.find")
+    assert (plain.after(60), plain.rest()) == (0, LONGEST)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cron", ["45 2 * * *", "0 23 * * *"])
+def test_a_new_time_of_the_day_repeats_no_day(plain, cron):
+    plain.schedule(cron="30 2 * * *")
+    plain.backfill("2026-03-02", "2026-03-04")
+    plain.after(1)
+    plain.take()
+    plain.schedule(cron=cron)
+    assert [due.day for due in plain.backfill("2026-03-01", "2026-03-05").due] == [1, 5]
+
+
+@pytest.mark.slow
+def test_outcomes_outlive_the_calls(plain):
+    plain.schedule(cron="@daily")
+    for day, status in enumerate((CallStatus.FINISHED, CallStatus.CANCELLED), 1):
+        plain.backfill(f"2026-03-0{day}", f"2026-03-0{day}")
+        plain.after(1)
+        plain.take(status)
+    plain.clock.pass_(30 * 86400)
+    retention.collect(plain.control, retention.ages(plain.control))
+    assert plain.control.store.traffic.calls.count(CallFilter()) == 0
+
+    planned = plain.backfill("2026-03-01", "2026-03-03")
+    assert (planned.running, planned.staying) == ({"cancelled": 1, "missing": 1}, {"good": 1})
+
+
+def test_a_run_that_was_deleted_before_its_outcome_was_recorded_is_unknown(plain):
+    plain.schedule(cron="@daily")
+    sent = Fire(socket=QUEUE, due_at=datetime(2026, 3, 1, tzinfo=UTC), call_id="gone")
+    plain.control.store.scheduling.fire([(sent, None)], term=None)
+    plain.after(1)
+    assert plain.outcomes() == ["unknown"]
+    assert plain.backfill("2026-03-01", "2026-03-01").staying == {"unknown": 1}
+
+
+@pytest.mark.slow
+def test_skipped_times_raise_an_alert_until_they_have_run(plain):
+    def readings():
+        return list(skipped_readings(plain.control, plain.clock.now()).values())
+
+    plain.schedule(cron="@daily")
+    assert plain.after(3 * 86400) == 1
+    [(count, text)] = readings()
+    assert count == 2
+    assert "2026-03-11T00:00:00+00:00 to 2026-03-12T00:00:00+00:00" in text
+    plain.backfill("2026-03-11")
+    assert plain.after(1) == 2
+    assert readings() == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("before", "later"), [("30 2", "45 2"), ("45 2", "30 2")])
+def test_a_new_time_neither_repeats_nor_omits_a_period(floor, before, later):
+    floor.schedule(cron=f"{before} * * *", period=PeriodSize.DAY, catchup=Catchup.ALL)
+    floor.after(14 * 3600 + 35 * 60)
+    floor.schedule(cron=f"{later} * * *", period=PeriodSize.DAY, catchup=Catchup.ALL)
+    floor.after(3600)
+    floor.after(2 * 86400)
+    days = [message.body for message in floor.take()]
+    assert days == [b'"2026-03-10"', b'"2026-03-11"', b'"2026-03-12"']
 
 
 @pytest.mark.parametrize(
@@ -305,7 +433,7 @@ def test_a_long_backfill_is_sent_in_parts(plain):
 @pytest.mark.slow
 def test_a_backfill_of_a_day_with_a_clock_change(plain, cron, day, times):
     plain.schedule(cron=cron, timezone="Europe/Berlin")
-    found = [f"{due:%Y-%m-%d %H:%M%z}" for due in plain.backfill(day, day).due]
+    found = [f"{due:%Y-%m-%d %H:%M%z}" for due in plain.backfill(day, day).times]
     assert found == [f"{day} {time}" for time in times]
 
 
@@ -331,7 +459,7 @@ def test_backfill_leaves_catchup_times_to_the_scheduler(floor):
 @pytest.mark.parametrize(
     ("start", "end", "message"),
     [
-        ("2026-01-01", "", "more than 10,000 due times"),
+        ("2025-01-01", "", "more than 100,000 due times"),
         ("2026-03-09", "2026-03-08", "is after the end"),
         ("2027-01-01", "2027-01-02", "is in the future"),
         ("", "", "invalid start"),
@@ -345,19 +473,20 @@ def test_a_bad_range_changes_nothing(plain, start, end, message):
     plain.schedule(every=60)
     with pytest.raises(InvalidInput, match=message):
         plain.backfill(start, end)
-    assert plain.control.store.scheduling.waiting_fires() == []
+    assert plain.control.store.backfills.find() == []
 
 
 def test_a_backfill_respects_rights_and_locks(plain):
     plain.schedule(cron="@daily")
     control, now = plain.control, plain.clock.now()
+    planned = backfills.plan(control, SOCKET, "3d")
     viewer = Token(name="v", role=Role.VIEWER, networks=(), created_by="", created_at=now, expires_at=None)  # fmt: skip
     for token in (viewer, replace(viewer, role=Role.OPERATOR, networks=("shop",))):
         lock = Lock(network="shop", kind="processor", name="parse", reason="", locked_by="ann", locked_at=now)  # fmt: skip
         control.store.journal.lock(lock)
         with pytest.raises(Denied if token is viewer else Refused):
-            backfills.request(control.limit_to(token).for_user("api"), SOCKET, "3d")
-    assert control.store.scheduling.waiting_fires() == []
+            backfills.submit(control.limit_to(token).for_user("api"), planned)
+    assert control.store.backfills.find() == []
 
 
 def test_fire_has_the_present_as_its_due_time(plain):
@@ -368,18 +497,15 @@ def test_fire_has_the_present_as_its_due_time(plain):
     assert not message.scheduled
 
 
-def test_a_backfill_refuses_due_times_whose_runs_are_forgotten(plain, monkeypatch):
+def test_due_times_whose_records_were_deleted_are_unknown(plain, monkeypatch):
     monkeypatch.setattr("flowctl.state.fleet.scheduling.KEPT_RUNS", 2)
     plain.schedule(cron="@daily")
-    plain.backfill("2026-03-01", "2026-03-04")
+    plain.backfill("2026-03-01", "2026-03-04", at_once=4)
     assert plain.after(1) == 4
+    plain.take()
     plain.control.store.scheduling.expire(plain.clock.now() + timedelta(days=1))
-    with pytest.raises(Refused, match=r"2 due times of .* could run a second time") as raised:
-        plain.backfill("2026-03-01", "2026-03-05")
-    assert plain.after(1) == 0
-
-    start = raised.value.remedy.split()[2].rstrip(",")
-    assert [due.day for due in plain.backfill(start, "2026-03-05").due] == [5]
+    planned = plain.backfill("2026-03-01", "2026-03-05")
+    assert (planned.running, planned.staying) == ({"missing": 1}, {"unknown": 2, "good": 2})
 
 
 @pytest.mark.parametrize(

@@ -23,6 +23,7 @@ from flowctl.features.alerts.rules.reminders import Reminders
 from flowctl.features.monitoring.jobs.event_adaptors import Adaptors
 from flowctl.features.monitoring.jobs.failed_runs import FailedRunMeter
 from flowctl.features.monitoring.jobs.server_members import MemberMeter
+from flowctl.features.monitoring.jobs.skipped_times import SkipMeter
 from flowctl.features.monitoring.jobs.stalls import StallMeter
 from flowctl.features.monitoring.jobs.stats import agent_values
 from flowctl.features.monitoring.jobs.stranded import StrandedMeter
@@ -37,6 +38,7 @@ from flowctl.model.networks.flow import Processor, Socket
 from flowctl.model.networks.nodes import HOLDING
 from flowctl.model.networks.schedule import Catchup
 from flowctl.model.states import AgentStatus, Desired
+from flowctl.planning.periods import due_time
 from flowctl.planning.rates import DepthHistory, seconds_until_full
 from flowctl.planning.schedule import next_due
 from flowctl.services.control import Control
@@ -93,6 +95,7 @@ class AlertMonitor:
         self._failures = task_failures.FailureMeter()
         self._members = MemberMeter(control)
         self._stranded = StrandedMeter(control)
+        self._skips = SkipMeter(control)
         self._reminders = Reminders()
 
         self._without_work: tuple[object, Readings] = None, {}
@@ -112,6 +115,7 @@ class AlertMonitor:
             **dict(self._canaries(snapshot, now)),
             **extension_readings(report, snapshot.fleet.agents),
             **self._failed_runs.read(),
+            **self._skips.read(now),
             **task_readings(tasks, active.values()),
             **backup_readings(self._control.store.backups.records(), now),
             **self._members.read(snapshot.fleet.agents),
@@ -515,7 +519,7 @@ def seconds_overdue(socket: Socket, last: datetime | None, now: datetime) -> flo
     schedule = socket.spec.schedule
     if schedule is None:
         return None
-    anchor = max(last, socket.timed_at) if last else socket.timed_at
+    anchor = max(due_time(schedule, last), socket.timed_at) if last else socket.timed_at
     if schedule.catchup is Catchup.SKIP:
         # Times that were due while there was no leader are omitted on purpose.
         anchor = max(anchor, now - _JUST_NOW)

@@ -80,6 +80,8 @@ def _triggers(spec: SocketSpec) -> list[str]:
         return webhook
     if schedule.paused:
         return [*webhook, "schedule paused"]
+    if schedule.period:
+        return [*webhook, f"each {schedule.period}"]
     if schedule.cron:
         return [*webhook, f"cron {schedule.cron}"]
     return [*webhook, f"every {duration(schedule.every)}" if schedule.every else "scheduled once"]

@@ -42,9 +42,9 @@ from flowctl.tui.core.selector_terms import Selectors, split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
 lazy from flowctl.output.render.calls import failed_call
+lazy from flowctl.services.calls import due_labels
 lazy from flowctl.services.networks import task_names
 lazy from flowctl.services.queues import queues
-lazy from flowctl.services.records import tags
 lazy from flowctl.services.repairs import (
     earlier_replays,
     failures,
@@ -289,7 +289,7 @@ class Failures(DetailedList):
             ]
 
             latest = {(g.network, g.name): g.latest for g in groups if g.latest}
-            run_tags = tags.of_runs(control, {call.run_id for call in latest.values()})
+            run_tags = due_labels.with_tags(control, {call.run_id for call in latest.values()})
             replayed = earlier_replays.of_calls(control, list(latest.values()))
 
             now = control.clock.now()

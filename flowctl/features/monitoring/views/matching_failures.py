@@ -9,7 +9,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.output.render.basics.listing import board, filter_for
 from flowctl.output.render.calls.failures import failures as table
 from flowctl.services.control import Control
-lazy from flowctl.services.records import tags
+lazy from flowctl.services.calls import due_labels
 lazy from flowctl.services.repairs import earlier_replays, failures
 
 
@@ -25,7 +25,7 @@ def matching_calls(control: Control, failed: Sequence[Call], terms: str, shown: 
     alone = table(
         map(failures.as_row, failed),
         control.clock.now(),
-        tags=tags.of_runs(control, {call.run_id for call in failed}),
+        tags=due_labels.with_tags(control, {call.run_id for call in failed}),
         replays=earlier_replays.of_calls(control, failed),
     )
     listed = board(alone)

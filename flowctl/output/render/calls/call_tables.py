@@ -28,7 +28,7 @@ from flowctl.model.calls.calls import Call, Result, count_caught, own_failures
 from flowctl.model.calls.canvas import BOUND, FAILURE
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import RESULT_PLUG, Message
-from flowctl.model.calls.tags import Tag, cuts_of_tags, run_tags_text
+from flowctl.model.calls.tags import Tag, cuts_of_tags, run_tags_text, split_due
 from flowctl.model.calls.values import HIDDEN, JSON, Value, masked_value, plain_value
 from flowctl.model.states import ACTIVE
 from flowctl.model.summaries import CallRecords, RunRow
@@ -345,12 +345,13 @@ def errors(
     failed: Sequence[Call],
     now: datetime,
     replays: Mapping[str, Sequence[str]],
+    due: Mapping[str, str] = frozendict(),
     *,
     is_page: bool = False,
 ) -> Table:
-    """Return the table of failed calls, with the runs that replay them.
+    """Return the table of failed calls, with the runs that replay them; `due` is by run.
 
-    The column of the replays appears only with `-o wide` if it is empty. So it does with `is_page`,
+    These two columns appear only with `-o wide` if they are empty. So they do with `is_page`,
     because all pages of a listing must have the same columns.
     """
     replayed = Field(
@@ -359,7 +360,20 @@ def errors(
         lambda run_ids, _now: first_of([run_id[:12] for run_id in run_ids]) or NOTHING,
         wide=is_page or not replays,
     )
-    return build("errors", (*ERRORS, replayed), failed, now, name=lambda call: str(call.id))
+    due_time = Field("due", lambda call: due.get(call.run_id), due_cell, wide=is_page or not due)
+    fields = (*ERRORS[:2], due_time, *ERRORS[2:], replayed)
+    return build("errors", fields, failed, now, name=lambda call: str(call.id))
+
+
+def due_cell(label: str | None, _now: datetime) -> str:
+    """Return a period or due time without its offset, and without seconds that are zero.
+
+    >>> due_cell("2026-12-29T02:30:00+01:00", datetime.min), due_cell("2026-12", datetime.min)
+    ('2026-12-29 02:30', '2026-12')
+    """
+    day, _, time = (label or NOTHING).partition("T")
+    clock = time[:8] if time[5:6] == ":" and time[6:8] != "00" else time[:5]
+    return f"{day} {clock}".rstrip()
 
 
 def record_document(records: CallRecords) -> dict[str, Any]:
@@ -374,8 +388,15 @@ def record_document(records: CallRecords) -> dict[str, Any]:
 
 
 def tags_property(tags: Sequence[Tag]) -> tuple[tuple[str, str], ...]:
-    """Return the tags of a run as a property of a sheet, if it has any."""
-    return (("tags", run_tags_text(tags)),) if tags else ()
+    """Return the due time and the tags of a run as properties of a sheet, if it has any."""
+    due, own = split_due(tags)
+    return tuple(pair for pair in (("due", due or ""), ("tags", run_tags_text(own))) if pair[1])
+
+
+def tags_document(tags: Sequence[Tag]) -> dict[str, Any]:
+    """Return the same for programs."""
+    due, own = split_due(tags)
+    return {"tags": builtin(own)} | ({"due": due} if due else {})
 
 
 def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet:
@@ -399,7 +420,7 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
     document = record_document(records)
     if waits:
         document["waits"] = waits
-    document["tags"] = builtin(records.tags)
+    document |= tags_document(records.tags)
     document["replayed_as"] = [call.id for call in records.again]
     document["progress"] = reported_progress(records.events)
     progress = progress_text(reported_progress(records.events, is_masked=True))

@@ -9,7 +9,7 @@ from datetime import datetime
 
 from flowctl.base.text.formatting import NOTHING, age, one_line, printable
 from flowctl.model.calls.runs import RunStatus
-from flowctl.model.calls.tags import FoundRun, RunLocation, tags_text
+from flowctl.model.calls.tags import FoundRun, RunLocation, split_due, tags_text
 from flowctl.model.cuts import Bounded
 from flowctl.output.render.basics.table import Field, Table, attributes, bounded_table, build
 
@@ -36,12 +36,17 @@ def _where(places: Sequence[RunLocation], _now: datetime) -> str:
 _FIELDS = (
     Field("id", show=lambda value, _now: value[:12], title="RUN"),
     Field("began_at", show=age, title="BEGAN"),
-    Field("tags", show=lambda tags, _now: one_line(tags_text(tags), 60) or NOTHING),
+    Field(
+        "tags",
+        lambda run: split_due(run.tags)[1],
+        text=lambda run: one_line(tags_text(run.tags), 60) or NOTHING,
+    ),
     Field("status"),
     Field("places", show=_where, title="WHERE"),
     *attributes("network socket key", wide=True),
     Field("calls", right=True, wide=True),
     Field("partial", wide=True),
+    Field("due", lambda run: split_due(run.tags)[0], wide=True),
 )
 
 

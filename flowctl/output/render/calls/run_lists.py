@@ -28,7 +28,7 @@ from flowctl.output.render.basics.table import Field, Table, attributes, build
 from flowctl.output.render.basics.text_width import size
 from flowctl.output.render.basics.tones import Tone, tone_of
 from flowctl.output.render.calls.approvals import summarize
-from flowctl.output.render.calls.call_tables import RUNS, body_text, failure_text
+from flowctl.output.render.calls.call_tables import RUNS, body_text, due_cell, failure_text
 from flowctl.output.render.calls.reported_progress import progress_text
 from flowctl.portable.tasks.run_summaries import Parts
 
@@ -143,6 +143,7 @@ def runs(
     fields = (
         replace(field_by_key["id"], wide=is_narrow),
         Field("task", text=lambda run: run.task or NOTHING),
+        Field("due", show=due_cell, wide=not any(run.due for run in values)),
         Field("tags", _tags_document, text=lambda run: _tags_cell(run.tags, is_narrow=is_narrow)),
         field_by_key["status"],
         Field("progress", main_parts, text=lambda run: _progress(run, bar)),
@@ -225,6 +226,7 @@ def summary_lines(
         (f"run {run.id[:12]}  ", Tone.TITLE),
         (str(run.status), tone_of("status", run.status)),
         (f"  {calls} {took}" if run.seconds is not None else "", Tone.DIM),
+        f"  for {run.due}" if run.due else "",
         f"  {printable(run_tags_text(run.tags))}",
     )
 

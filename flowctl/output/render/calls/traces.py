@@ -12,7 +12,13 @@ from flowctl.model.calls.tags import Tag, run_tags_text
 from flowctl.output.render.basics.message_bodies import describe
 from flowctl.output.render.basics.rails import ASCII, WIDE, Branch, walk
 from flowctl.output.render.basics.table import Document, builtin
-from flowctl.output.render.calls.call_tables import LAST, began, failure_text, summarize_run
+from flowctl.output.render.calls.call_tables import (
+    LAST,
+    began,
+    failure_text,
+    summarize_run,
+    tags_document,
+)
 from flowctl.portable.formats.references import references_in
 from flowctl.portable.formats.unset_marks import without_marks
 
@@ -140,7 +146,7 @@ def trace_document(
     sent = send_times(values)
     return {
         "run": builtin(summarize_run(values).with_state(state)),
-        "tags": builtin(tags),
+        **tags_document(tags),
         "separate": builtin(separate),
         "again": [{"call": call.id, "run": call.run_id, "replays": call.replays} for call in again],
         "calls": [

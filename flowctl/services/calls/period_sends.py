@@ -1,0 +1,156 @@
+"""Sends to a task with `period`: the period identifies the call, as a key does.
+
+A sender gives its message the ID of the run that the period has, or will have. Workers then run
+each ID once, and answer a repeat with its outcome. The worker that receives a new ID enters it in
+the record of the period (`claim`), whoever has sent it; so steps and plugs count too.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import datetime
+
+from msgspec import structs
+
+from flowctl.errors import InvalidInput, Refused, StateDenied, Unavailable
+from flowctl.model.calls.messages import KEY_CONFLICT, Failure, Message, Payload
+from flowctl.model.calls.values import JSON, NULL
+from flowctl.model.cluster.due_records import BY_SEND, DueOutcome, DueRecord
+from flowctl.model.ids import CallId, RunId, fire_call_id
+from flowctl.model.networks.flow import Socket
+from flowctl.model.networks.periods import Period
+from flowctl.model.states import CallStatus
+from flowctl.planning import periods
+from flowctl.planning.schedule import due_in_zone
+from flowctl.services.control import Control
+lazy from flowctl.services.calls import due_outcomes
+
+
+def with_periods(socket: Socket, payloads: Sequence[Payload], now: datetime) -> list[Payload]:
+    """Return payloads with the period as its task receives it; by default the last complete one.
+
+    Raises:
+        InvalidInput: one names no period, or one that has not ended.
+    """
+    schedule = socket.spec.schedule
+    assert schedule
+    first = socket.task.arguments[0].name if socket.task and socket.task.arguments else ""
+
+    def complete(payload: Payload) -> Payload:
+        if payload.argument not in ("", first):
+            return payload
+        if payload.body.strip() in (NULL.body, b"{}"):
+            period = periods.last_complete(schedule, now)
+        else:
+            period = periods.period_in(socket, payload, now)
+            if payload.content_type != JSON or not payload.body.lstrip().startswith(b'"'):
+                return payload
+        return Payload(periods.value_of(period).body, argument=payload.argument)
+
+    try:
+        return [complete(payload) for payload in payloads]
+    except InvalidInput as error:
+        message = f"nothing was sent to {socket.name}: {error.message}"
+        raise InvalidInput(message, remedy=error.remedy) from None
+
+
+def with_due(socket: Socket, message: Message, now: datetime) -> Message:
+    """Return a message with the due time of its period."""
+    schedule = socket.spec.schedule
+    if schedule is None or message.argument:
+        return message
+    due = due_in_zone(schedule, periods.due_of(schedule, periods.period_in(socket, message, now)))
+    return structs.replace(message, due=due.text, due_zone=due.zone)
+
+
+def identified(control: Control, socket: Socket, message: Message) -> Message:
+    """Return a message with the due time of its period, and with the ID of the period's run.
+
+    Raises:
+        Refused: the period is good, and its call is no longer on record.
+    """
+    if message.argument:
+        return message  # the arguments of one call have an ID each
+    now = control.clock.now()
+    period = periods.period_in(socket, message, now)
+    message = with_due(socket, message, now)
+
+    # A caller may not read the records, and sends are accepted while the database is unavailable.
+    with suppress(StateDenied, Unavailable):
+        if not (message.keyed or message.replays):
+            call_id = _call_of(control, socket, period)
+            run_id = call_id if str(message.id) == message.run_id else message.run_id
+            return structs.replace(message, id=call_id, run_id=RunId(run_id), again=True)
+    return message
+
+
+def _call_of(control: Control, socket: Socket, period: Period) -> CallId:
+    calls = control.store.traffic.calls
+    _, record = _read(control, socket, period)
+    if record and not record.outcome.needs_run:
+        is_running = record.outcome is DueOutcome.RUNNING
+        if is_running or (record.outcome is DueOutcome.GOOD and calls.find([record.run_id])):
+            return CallId(record.run_id)
+        if record.outcome in (DueOutcome.GOOD, DueOutcome.UNKNOWN):
+            ends = f"--from {period.label} --to {period.label}"
+            raise Refused(
+                f"nothing was sent: {_describe(socket, record)}, and its calls are deleted",
+                remedy=f"flowctl schedule backfill {socket.address} {ends} --again",
+            )
+
+    # Senders that see the same record choose the same ID.
+    former = record.run_id if record else socket.id
+    while True:
+        call_id = fire_call_id(socket.id, f"{period.key.isoformat()} {former}")
+        found = calls.find([call_id])
+        if not (found and found[0].status in (CallStatus.FAILED, CallStatus.CANCELLED)):
+            return call_id
+        former = call_id
+
+
+def claim(control: Control, socket: Socket, message: Message) -> Failure | None:
+    """Make the call of a message the run of its period; return why it must not run, if so."""
+    now = control.clock.now()
+    try:
+        period = periods.period_in(socket, message, now)
+    except InvalidInput as error:
+        return Failure(type="malformed", message=f"{error.message}; {error.remedy}")
+
+    new = DueRecord(
+        socket=socket.queue,
+        due_at=period.key,
+        period=period.label,
+        run_id=message.id,
+        backfill_id=BY_SEND,
+        sent_at=now,
+    )
+    while True:
+        stored, record = _read(control, socket, period, own=message.id)
+        if record and record.run_id == message.id:
+            return None
+        if record and not _yields_to(record, message):
+            text = f"{_describe(socket, record)} in run {record.run_id}"
+            return Failure(type=KEY_CONFLICT, message=text, is_expected=True)
+        if control.store.due_records.claim(new, socket.queue, message, replaces=stored):
+            return None
+
+
+def _yields_to(record: DueRecord, message: Message) -> bool:
+    """Return whether a period may get a further run; a user's replay repeats a good one."""
+    if record.outcome in (DueOutcome.GOOD, DueOutcome.UNKNOWN):
+        return bool(message.replays)
+    return record.outcome is not DueOutcome.RUNNING
+
+
+def _read(
+    control: Control, socket: Socket, period: Period, own: str = ""
+) -> tuple[DueRecord | None, DueRecord | None]:
+    """Return the record of a period as it is stored, and with the present outcome of its run."""
+    stored = control.store.due_records.get(socket.queue, period.key)
+    if stored is None or stored.run_id == own or stored.outcome is DueOutcome.GOOD:
+        return stored, stored
+    return stored, due_outcomes.with_outcomes(control, [stored])[0]
+
+
+def _describe(socket: Socket, record: DueRecord) -> str:
+    state = "is running" if record.outcome is DueOutcome.RUNNING else "has run"
+    return f"{socket.name} {state} for {record.period}"

@@ -1,0 +1,148 @@
+"""Releases the due times of backfills, a few at once.
+
+Each release writes the records, their messages and the position of the backfill in one transaction,
+so another leader continues where this one has stopped. The places in use are counted from the
+records.
+"""
+
+import logging
+from collections.abc import Collection, Sequence
+from datetime import datetime
+
+from msgspec.structs import replace
+
+from flowctl.base import failpoints
+from flowctl.errors import InvalidInput
+from flowctl.model.addresses import QueueName
+from flowctl.model.cluster.due_records import Backfill, DueOutcome, DueRecord
+from flowctl.model.networks.schedule import Overlap
+from flowctl.model.networks.stored_schedules import StoredSchedule
+from flowctl.planning.due_runs import first_run
+from flowctl.services.calls import due_outcomes, run_states
+from flowctl.services.control import Control
+from flowctl.state.fleet.backfills import Release
+from schedulerd.queues.outbox import publish
+
+log = logging.getLogger(__name__)
+
+_MOST_HANDLED = 200
+"""The due times of one backfill in a transaction, which delays the present due times."""
+
+
+class Releases:
+    """The backfills of all schedules, in one term."""
+
+    def __init__(self, control: Control, term: int) -> None:
+        self._control = control
+        self._term = term
+        self._times: dict[str, Sequence[datetime]] = {}
+        """The due times of the backfills that this leader has served, by their IDs."""
+        self._has_any = False
+        self.is_due = False
+        """Whether a place may be free."""
+
+    def expect(self) -> None:
+        """Note that a backfill may have been requested or changed."""
+        self._has_any = self.is_due = True
+
+    def note_change(self) -> None:
+        """Note that a run may have ended, or that a schedule may have been resumed."""
+        self.is_due = self._has_any
+
+    def run(self, served: Collection[QueueName], now: datetime) -> int:
+        """Fill the free places, and return the number of new records.
+
+        Raises:
+            Conflict: another scheduler leads.
+        """
+        if not self.is_due:
+            return 0
+
+        store = self._control.store
+        backfills = store.backfills.find()
+        schedules = store.schedules.named({backfill.socket for backfill in backfills})
+        self._has_any = bool(backfills)
+        self._times = {one.id: self._times[one.id] for one in backfills if one.id in self._times}
+        self.is_due = False
+
+        released = 0
+        for backfill in backfills:
+            stored = schedules.get(backfill.socket)
+            if stored is None or (stored.schedule.period or "") != backfill.period:
+                store.backfills.finish([backfill.id])  # its due times no longer exist
+                continue
+
+            running = store.due_records.count_running(backfill.id)
+            if backfill.released >= backfill.total:
+                if not running:
+                    store.backfills.finish([backfill.id])
+            elif running < backfill.at_once and self._may_release(backfill, stored, served):
+                released += self._release(backfill, stored, backfill.at_once - running, now)
+        return released
+
+    def _may_release(
+        self, backfill: Backfill, stored: StoredSchedule, served: Collection[QueueName]
+    ) -> bool:
+        if backfill.is_held(stored) or stored.socket not in served:
+            return False
+        if stored.schedule.overlap is Overlap.ALLOW:
+            return True
+        return not run_states.holding_schedule(self._control, stored.fire_name)
+
+    def _release(self, backfill: Backfill, stored: StoredSchedule, free: int, now: datetime) -> int:
+        store = self._control.store
+        if backfill.id not in self._times:
+            self._times[backfill.id] = store.backfills.times(backfill.id)
+
+        runs: list[Release] = []
+        position = backfill.released
+        for due in self._times[backfill.id][position : position + _MOST_HANDLED]:
+            if len(runs) == free:
+                break
+            position += 1
+            old = store.due_records.get(backfill.socket, due)
+            if not self._is_needed(backfill, old):
+                continue
+            try:
+                runs.append(self._run_of(backfill, stored, due, old, now))
+            except InvalidInput as error:  # such as a time zone that this host does not know
+                log.error("cannot backfill the schedule %s: %s", stored.address, error)
+                return 0
+
+        started = store.backfills.release(backfill, position, runs, term=self._term)
+        messages = [message for _, sent, _ in started or () for message in sent]
+        # Due times that were passed over, or are blocked, have taken no place.
+        self.is_due |= len(messages) < free
+        if messages:
+            failpoints.reach("scheduler.fired")
+            publish(self._control, messages)
+        return len(started or ())
+
+    def _is_needed(self, backfill: Backfill, old: DueRecord | None) -> bool:
+        """Return whether a due time is still to run; something else may have run it meanwhile."""
+        if old is None:
+            return True
+        if old.outcome.is_open:
+            return False
+
+        if backfill.again and old.outcome is DueOutcome.GOOD:
+            return old.sent_at is None or old.sent_at <= backfill.requested_at
+        if not old.outcome.needs_run:
+            return backfill.again
+
+        # A message of its run may have returned from the trash.
+        [present] = due_outcomes.with_outcomes(self._control, [old])
+        return present.outcome.needs_run or (backfill.again and not present.outcome.is_open)
+
+    def _run_of(
+        self,
+        backfill: Backfill,
+        stored: StoredSchedule,
+        due: datetime,
+        old: DueRecord | None,
+        now: datetime,
+    ) -> Release:
+        record, message = first_run(stored, due, now, backfill_id=backfill.id)
+        if stored.schedule.after:
+            return replace(record, outcome=DueOutcome.BLOCKED, run_id="", sent_at=None), [], old
+        return record, [message], old
