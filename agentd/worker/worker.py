@@ -23,12 +23,7 @@ from agentd.worker.call.streams import Stream
 from agentd.worker.command_mailbox import CommandMailbox
 from agentd.worker.commit.commits import CommitterCallbacks, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.committer import Committer
-from agentd.worker.commit.long_calls import (
-    SHOWN_AFTER,
-    LongCalls,
-    running_inputs,
-    unseen_calls,
-)
+from agentd.worker.commit.long_calls import WAITS_FOR_COMMIT, CallToNote, LongCalls
 from agentd.worker.commit.requests import CallRequest
 from agentd.worker.commit.work_queue import Lingering
 from agentd.worker.environment_watch import EnvironmentWatch
@@ -256,12 +251,18 @@ class Worker:
             self._admit(())
         self._supervise_at = self._executors.supervise()
         self._consumer.send_due_acks()
-        if self._clock.monotonic() >= self._prefetch.due:
+
+        now = self._clock.monotonic()
+        if now >= self._prefetch.due:
             self._set_prefetch()
+        if self._in_flight and now >= self._long_calls.notes_from + WAITS_FOR_COMMIT:
+            self._committer.record_running(self._new_long_calls(now))
 
     def _next_work(self) -> float:
         """Return when there is something to do without an event."""
         times = [self._next_tick, self._supervise_at, self._consumer.acks_due, self._prefetch.due]
+        if self._in_flight:
+            times.append(self._long_calls.notes_from + WAITS_FOR_COMMIT)
         if self._admission.backlogs.is_used and self._admission.waiting:
             times.append(self._admission.backlogs.count_due)
         if self._has_timeouts:
@@ -602,7 +603,10 @@ class Worker:
         commits = [commit_of(call, outcome) for call, outcome in ended]
         waiting = self._admission.waiting
         linger = self._executors.linger(commits, waiting) if self._prefetch.may_linger else 0.0
-        self._committer.commit(commits, self._lingering.seconds(commits, linger))
+
+        now = self._clock.monotonic()
+        long = self._new_long_calls(now) if now >= self._long_calls.notes_from else ()
+        self._committer.commit(commits, self._lingering.seconds(commits, linger), long)
 
     def _on_yielded(self, call: ActiveCall) -> None:
         self._value_transfers.pass_on_yielded(call, partial(self._committer.stream, call))
@@ -689,7 +693,6 @@ class Worker:
 
         self._set_prefetch()
         self._record_running(now)
-        self._lease_waiting(now)
         self._value_transfers.tick(now, self._in_flight.values())
         self._report()
 
@@ -697,8 +700,9 @@ class Worker:
             self._end_if_idle(now)
 
     def _record_running(self, now: float) -> None:
+        begun = self._new_long_calls(now)
         running = self._executors.recorded_calls()
-        begun, claims = self._long_calls.due(running, now)
+        claims = self._long_calls.claims(running, now)
         # Events that the committer cannot write yet stay with their call, which holds a limited
         # number.
         shown = (
@@ -708,17 +712,12 @@ class Worker:
         )
         emitted = [event for call in shown for event in call.emitted.give()]
         if begun or claims or emitted:
-            self._committer.record_running(begun, claims, emitted, running_inputs(running, begun))
+            self._committer.record_running(begun, claims, emitted)
 
-    def _lease_waiting(self, now: float) -> None:
-        """Show other workers the calls that have been here for long: they may receive copies."""
-        if self._assignment is None or self._assignment.workers == 1:
-            return
-        unseen = unseen_calls(self._in_flight.values())
-        due = [call for call in unseen if now - call.delivered > SHOWN_AFTER]
-        self._committer.lease_waiting(due)
-        if len(due) < len(unseen):
-            self._next_tick = min(self._next_tick, now + TICK)
+    def _new_long_calls(self, now: float) -> list[CallToNote]:
+        has_peers = self._assignment is not None and self._assignment.workers > 1
+        shared = self._in_flight.values() if has_peers else None
+        return self._long_calls.notes(self._executors.recorded_calls(), now, shared)
 
     def _has_calls(self) -> bool:
         return bool(self._in_flight) or self._committer.has_held_calls
@@ -752,7 +751,7 @@ class Worker:
         calls = [call for call in self._in_flight.values() if not blocking.isdisjoint(call.tags)]
         begun, claims = self._long_calls.claim_now(calls)
         if claims:
-            self._committer.record_running(begun, claims, (), running_inputs(calls, begun))
+            self._committer.record_running(begun, claims)
 
         # The outputs of a call may wait for room in one of the queues that its delivery holds up.
         delivered = ((call.route.queue, tag) for call in calls for tag in call.tags.copy())

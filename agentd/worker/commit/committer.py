@@ -30,6 +30,7 @@ from agentd.worker.commit.commits import Commit, CommitterCallbacks, unrun_commi
 from agentd.worker.commit.cyclic_waits import CHECK_INTERVAL, find_cyclic
 from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.held_calls import HeldCallFeed
+from agentd.worker.commit.long_calls import CallToNote
 from agentd.worker.commit.outputs import Output, OutputBatch, Outputs
 from agentd.worker.commit.recording import record, record_keyed_tags, record_tags
 from agentd.worker.commit.repeated_keys import (
@@ -59,10 +60,9 @@ from flowctl.base.system.backoff import Backoff
 from flowctl.base.system.polling import poll
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.addresses import QueueName
-from flowctl.model.calls.calls import Answer, Call, Event
+from flowctl.model.calls.calls import Answer, Event
 from flowctl.model.calls.commits import Claim, Committed
 from flowctl.model.calls.held_calls import UNTIL_DECIDED, HeldCall, LimitPlace
-from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.rate_starts import RateRequest, Reservation
@@ -133,7 +133,7 @@ class Committer:
             self._withdraw_starts,  # before other workers may have these calls
             self._held.set_demand,
             self._held.give_back,
-            self._duplicates.lease_waiting,  # before the release of calls that were returned since
+            self._note_long_calls,  # before the release of calls that were returned since
             self._duplicates.release,
             self._duplicates.lease,
             self._look_up,
@@ -145,7 +145,6 @@ class Committer:
             self._clear_starts,  # before the next trial can end the worker
             self._record_starts,
             self._count_ready,
-            self._record_running,
             self._claim,
             self._add_events,
             self._judge_rivals,
@@ -195,13 +194,21 @@ class Committer:
         """Store and take the calls of sockets with partitions as far as the worker accepts them."""
         self._queue.add(self._held.set_demand, [demand])
 
-    def commit(self, commits: Sequence[Commit], linger: float = 0.0) -> None:
+    def commit(
+        self, commits: Sequence[Commit], linger: float = 0.0, long: Sequence[CallToNote] = ()
+    ) -> None:
         """Record these outcomes, send what follows from them, then acknowledge them.
 
         They may wait up to `linger` seconds for others; without it, all pending outcomes are
-        committed at once.
+        committed at once. The notes of `long` calls share their commit, and do not wait.
         """
-        self._queue.add_outcomes(commits, linger)
+        if not long:
+            self._queue.add_outcomes(commits, linger)
+            return
+
+        with self._queue.in_one_round():
+            self._queue.add(self._note_long_calls, long)
+            self._queue.add_outcomes(commits, linger)
 
     def stream(self, call: ActiveCall) -> None:
         """Record and send the values that this call has yielded."""
@@ -230,10 +237,6 @@ class Committer:
     def lease(self, calls: Iterable[ActiveCall]) -> None:
         """Keep other workers from running these calls if their messages are redelivered."""
         self._queue.add(self._duplicates.lease, [call.message.id for call in calls])
-
-    def lease_waiting(self, calls: Iterable[ActiveCall]) -> None:
-        """Keep other workers from running copies of these calls, which may yet be given up."""
-        self._queue.add(self._duplicates.lease_waiting, [call.message.id for call in calls])
 
     def give_up(self, calls: Sequence[ActiveCall]) -> None:
         """Let other workers run these calls, which were not started."""
@@ -290,14 +293,12 @@ class Committer:
 
     def record_running(
         self,
-        records: Sequence[Call],
+        long: Sequence[CallToNote],
         claims: Sequence[tuple[ActiveCall, Claim]] = (),
         emitted: Sequence[Event] = (),
-        inputs: Mapping[CallId, StoredInput] | None = None,
     ) -> None:
-        """Record that these calls run and what they emitted, and claim the long calls."""
-        known = inputs or {}
-        self._queue.add(self._record_running, [(call, known.get(call.id)) for call in records])
+        """Lease and record long calls, claim the longest, and record what calls have emitted."""
+        self._queue.add(self._note_long_calls, long)
         self._queue.add(self._claim, claims)
         self._queue.add(self._add_events, emitted)
 
@@ -305,10 +306,14 @@ class Committer:
         while (work := self._queue.take(self._held.due)) is not None:
             if self.tags:
                 self._retry(self._write_tags)
+
+            # Other jobs may rely on the notes, which are then written in their turn.
+            has_only_notes = len(work.jobs) == 1 and work.jobs[0][0] == self._note_long_calls
+            long = work.jobs.pop()[1] if has_only_notes and work.outcomes else []
             for handler, arguments in work.jobs:
                 self._retry(partial(handler, arguments))
             if work.outcomes:
-                self._commit(work.outcomes, work.sent)
+                self._commit(work.outcomes, work.sent, long)
             elif work.sent:
                 self._retry(partial(self._mark_sent, work.sent))
             self._tick()
@@ -374,18 +379,19 @@ class Committer:
         self._timers.expect([FULL_PAUSE])
         self._outputs.confirm_diverted(outputs)
 
-    def _commit(self, commits: list[Commit], sent: list[Outgoing]) -> None:
+    def _commit(self, commits: list[Commit], sent: list[Outgoing], long: list[CallToNote]) -> None:
         reach("worker.executed")
         sent = [*sent, *_outbox_entries(map(_call_of_commit, commits))]
 
         began = self._control.clock.monotonic()
-        committed = self._retry(partial(self._record, commits, sent))
+        committed = self._retry(partial(self._record, commits, sent, long))
         if committed is None:
             return
         commit_times = began, self._control.clock.monotonic()
         reach("worker.committed")
 
-        self._end_leases(commits)
+        if self._held.has_taken:
+            self._held.forget(commit.call.place for commit in commits)
 
         # Only a recorded call does not run again if its message is redelivered.
         recorded_here = []
@@ -440,18 +446,19 @@ class Committer:
 
         return batches if without_outputs.calls else batches[1:]
 
-    def _end_leases(self, commits: list[Commit]) -> None:
-        if self._held.has_taken:
-            self._held.forget(commit.call.place for commit in commits)
-        if self._duplicates.has_leases:
-            self._retry(lambda: self._duplicates.release(c.call.message.id for c in commits))
-
-    def _record(self, commits: list[Commit], sent: list[Outgoing]) -> Committed:
+    def _record(
+        self, commits: list[Commit], sent: list[Outgoing], long: list[CallToNote]
+    ) -> Committed:
         if streams := stream_commits(self._control, commits):
             self._commit_values([commit.call for commit in streams])
             for commit in streams:
                 end_stream(self._control, self._callbacks.assignment(), commit)
-        return record(self._control, commits, sent)
+
+        notes = self._duplicates.notes(long, (commit.call.message.id for commit in commits))
+        committed = record(self._control, commits, sent, notes)
+        if notes:
+            self._duplicates.follow(notes, committed)
+        return committed
 
     def _commit_values(self, calls: list[ActiveCall]) -> None:
         assignment = self._callbacks.assignment()
@@ -666,11 +673,9 @@ class Committer:
     def _withdraw_starts(self, calls: list[ActiveCall]) -> None:
         withdraw_starts(self._control, calls)
 
-    def _record_running(self, starts: list[tuple[Call, StoredInput | None]]) -> None:
-        calls = [call for call, _ in starts]
-        inputs = {call.id: given for call, given in starts if given}
-        self._control.store.traffic.recorder.begin(calls, inputs)
-        self._duplicates.lease(call.id for call in calls)
+    def _note_long_calls(self, calls: list[CallToNote]) -> None:
+        if notes := self._duplicates.notes(calls):
+            self._duplicates.write(notes)
 
     def _claim(self, claims: list[tuple[ActiveCall, Claim]]) -> None:
         self._control.store.traffic.owners.claim([claim for _, claim in claims])

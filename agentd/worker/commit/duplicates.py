@@ -18,8 +18,9 @@ from msgspec import structs
 from agentd.worker.assignment_watcher import CLAIM_LEASE
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.ended_schedules import refuse_unscheduled
+from agentd.worker.commit.long_calls import CallToNote
 from agentd.worker.commit.period_claims import claim_periods
-from flowctl.model.calls.commits import Known
+from flowctl.model.calls.commits import CallNotes, Committed, Known
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
@@ -59,11 +60,6 @@ class Duplicates:
         self._has_peers = has_peers
         self._worker = worker
         self._leased: set[CallId] = set()
-
-    @property
-    def has_leases(self) -> bool:
-        """Whether this worker has leased any call."""
-        return bool(self._leased)
 
     def judge(self, calls: Sequence[ActiveCall]) -> Verdict:
         """Decide what to do with deliveries, and lease the calls that run here."""
@@ -112,13 +108,38 @@ class Duplicates:
         call_ids = list(ids)
         if not call_ids:
             return set()
-        leased = self._control.store.traffic.owners.lease(self._worker, call_ids, LEASE)
-        self._leased |= leased
-        return leased
+        return self.write(CallNotes(worker=self._worker, leased=call_ids, lease_seconds=LEASE))
 
-    def lease_waiting(self, ids: Iterable[CallId]) -> None:
-        """Lease those of these calls that this worker has not leased yet."""
-        self.lease(call_id for call_id in ids if call_id not in self._leased)
+    def notes(self, long: Sequence[CallToNote], ended: Iterable[CallId] = ()) -> CallNotes | None:
+        """Return what a commit writes for long calls and for ended ones; None if nothing."""
+        if not (long or self._leased):
+            return None
+
+        running = [call.record for call in long if call.record]
+        leased = {call.id for call in long} - self._leased
+        released = sorted(id_ for id_ in ended if id_ in self._leased or id_ in leased)
+        if not (running or leased or released):
+            return None
+
+        return CallNotes(
+            worker=self._worker,
+            running=running,
+            inputs={call.id: call.given for call in long if call.given},
+            leased=sorted(leased),
+            lease_seconds=LEASE,
+            released=released,
+        )
+
+    def write(self, notes: CallNotes) -> set[CallId]:
+        """Write notes without outcomes; return the calls that they have leased."""
+        committed = self._control.store.traffic.recorder.commit((), notes=notes)
+        self.follow(notes, committed)
+        return committed.leased
+
+    def follow(self, notes: CallNotes, committed: Committed) -> None:
+        """Remember the leases that a commit has begun and ended."""
+        self._leased |= committed.leased
+        self._leased.difference_update(notes.released)
 
     def release(self, ids: Iterable[CallId]) -> None:
         """End the leases of these calls."""

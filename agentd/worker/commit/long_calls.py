@@ -1,15 +1,17 @@
 """Decides which running calls are recorded before they end, and which are claimed.
 
-A call of milliseconds is recorded once, when it ends. After a second it is recorded as running.
+A call of milliseconds is recorded once, when it ends. After 1.2 to 1.5 seconds it is leased
+and recorded as running: with the first commit of the worker in that time, or else on its own.
 After five minutes its message is stored with its lease in the database and acknowledged,
 because the broker's acknowledgement timeout would redeliver it while it still runs. A call
 whose delivery keeps others from returning to their queue is claimed at once.
 
-If its processor has several workers, a call is also leased a second after its delivery, whether it
+If its processor has several workers, a call is also leased that long after its delivery, whether it
 has started or not. The worker of a copy relies on that (`duplicates.py`).
 """
 
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from agentd.execution.worker_timeouts import current
 from agentd.worker.applications.registry import application_of_call
@@ -25,38 +27,39 @@ from flowctl.model.networks.flow import Track
 
 CLAIMED_AFTER = current().claim_after
 """Seconds; well below the acknowledgement timeout of a broker (30 minutes by default)."""
-SHOWN_AFTER = min(1.0, CLAIMED_AFTER)
+SHOWN_AFTER = min(1.2, CLAIMED_AFTER)
+WAITS_FOR_COMMIT = 0.3
+"""Seconds for which the note of a long call waits for a commit that happens anyway."""
+_LEASE_REVIEW = 0.2
+"""Seconds between looks for waiting calls; an eager step or a complete join begins as old."""
 _SCHEDULER_SHOWN_AFTER = min(30.0, CLAIMED_AFTER)
 """An application's scheduler waits for what is due within seconds; a longer check is stuck."""
 _BEFORE_RECORD = (CallState.WAITING, CallState.READY, CallState.QUEUED, CallState.RUNNING)
 
 
-def unseen_calls(calls: Iterable[ActiveCall]) -> list[ActiveCall]:
-    """Return those that wait or run, and were admitted without a look at the database."""
-    return [
-        call
-        for call in calls
-        if call.state in _BEFORE_RECORD and not (call.place or call.may_be_duplicate)
-    ]
+class CallToNote(NamedTuple):
+    """A call to lease; with a `record`, it is also shown as running."""
+
+    id: CallId
+    record: Call | None = None
+    given: StoredInput | None = None
 
 
-def running_inputs(
-    running: Iterable[ActiveCall], begun: Iterable[Call]
-) -> dict[CallId, StoredInput]:
-    """Return the inputs to store with these records.
+def _is_unseen(call: ActiveCall) -> bool:
+    """Return whether a call waits or runs, and was admitted without a look at the database."""
+    return call.state in _BEFORE_RECORD and not (call.place or call.may_be_duplicate)
+
+
+def _running_input(call: ActiveCall) -> StoredInput | None:
+    """Return the input to store with a running call.
 
     A long one is written only with its outcome, unless the application lists it.
     """
-    ids = {record.id for record in begun}
-    inputs = {}
-    for call in running:
-        spec = call.route.processor.spec
-        if call.message.id not in ids or spec.track is not Track.ALL:
-            continue
-        is_short = len(call.input.body) <= MAX_LISTED_INPUT
-        if is_short or application_of_call(call).lists_running_inputs:
-            inputs[call.message.id] = keep(call.shown_input())
-    return inputs
+    if call.route.processor.spec.track is not Track.ALL:
+        return None
+    is_short = len(call.input.body) <= MAX_LISTED_INPUT
+    is_listed = is_short or application_of_call(call).lists_running_inputs
+    return keep(call.shown_input()) if is_listed else None
 
 
 def _shown_after(call: ActiveCall) -> float:
@@ -70,32 +73,58 @@ class LongCalls:
     def __init__(self, worker: str, clock: Clock) -> None:
         self._worker = worker
         self._clock = clock
+        self.notes_from = 0.0
+        """No call becomes long before this time; `notes` is due `WAITS_FOR_COMMIT` later."""
 
-    def due(
-        self, calls: Sequence[ActiveCall], now: float
-    ) -> tuple[list[Call], list[tuple[ActiveCall, Claim]]]:
-        """Return the records to write and the claims to make, each once."""
-        new = [call for call in calls if call.state is CallState.RUNNING]
-        begun = [self._begin(call) for call in new if now - call.started > _shown_after(call)]
-        long = [
-            call
-            for call in calls
+    def notes(
+        self, running: Iterable[ActiveCall], now: float, shared: Iterable[ActiveCall] | None = None
+    ) -> list[CallToNote]:
+        """Return the calls that have become long.
+
+        `shared` has all calls of a worker whose peers may receive copies of them.
+        """
+        long = []
+        later = [now + SHOWN_AFTER]
+        for call in running:
+            if call.state is not CallState.RUNNING:
+                continue
+            if now > (shown_at := call.started + _shown_after(call)):
+                long.append(self._begin(call))
+            else:
+                later.append(shown_at)
+
+        if shared is not None:
+            later.append(now + _LEASE_REVIEW)
+            for call in filter(_is_unseen, shared):
+                if now > (leased_at := call.delivered + SHOWN_AFTER):
+                    long.append(CallToNote(call.message.id))
+                else:
+                    later.append(leased_at)
+
+        self.notes_from = min(later)
+        return long
+
+    def claims(self, running: Iterable[ActiveCall], now: float) -> list[tuple[ActiveCall, Claim]]:
+        """Return the claims to make after the `notes`, each once."""
+        return [
+            (call, self._claim(call))
+            for call in running
             if call.state is CallState.SHOWN and now - call.started > CLAIMED_AFTER
+            if call.place is None  # the database has the message of a held call anyway
         ]
-        # The database has the message of a held call anyway.
-        return begun, [(item, self._claim(item)) for item in long if item.place is None]
 
     def claim_now(
         self, calls: Sequence[ActiveCall]
-    ) -> tuple[list[Call], list[tuple[ActiveCall, Claim]]]:
-        """Return the same as `due` for running calls, however young they are."""
+    ) -> tuple[list[CallToNote], list[tuple[ActiveCall, Claim]]]:
+        """Return the notes and the claims of running calls, however young they are."""
         begun = [self._begin(call) for call in calls if call.state is CallState.RUNNING]
         return begun, [(call, self._claim(call)) for call in calls if call.state is CallState.SHOWN]
 
-    def _begin(self, call: ActiveCall) -> Call:
+    def _begin(self, call: ActiveCall) -> CallToNote:
         call.move(CallState.SHOWN)
         call.is_recorded = True
-        return call.running_record(self._clock.now())
+        record = call.running_record(self._clock.now())
+        return CallToNote(call.message.id, record, _running_input(call))
 
     def _claim(self, call: ActiveCall) -> Claim:
         call.move(CallState.CLAIMED)

@@ -12,7 +12,7 @@ from agentd.worker.call.tags import sent_tags
 from agentd.worker.commit.commits import Commit
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.addresses import QueueName, split_queue
-from flowctl.model.calls.commits import Committed, Finished
+from flowctl.model.calls.commits import CallNotes, Committed, Finished
 from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.tags import TagRow
 from flowctl.model.calls.waiting_tags import waiting_tags
@@ -22,16 +22,39 @@ from flowctl.services.control import Control
 log = logging.getLogger(__name__)
 
 
-def record(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Committed:
+def record(
+    control: Control, commits: list[Commit], sent: list[Outgoing], notes: CallNotes | None = None
+) -> Committed:
     """Commit outcomes, and record the tags of what they send."""
     senders = [commit.finished for commit in commits if commit.finished.sent]
     record_tags(control, [row for finished in senders for row in sent_tags(finished)])
-    committed = _commit(control, commits, sent)
+    committed = _commit_with_notes(control, commits, sent, notes)
     # Only the commit tells which calls are sent, and with which IDs.
     winners = [sender for sender in senders if sender.call.id in committed.won or not sender.record]
     waiting = [message for sender in winners for message in sender.sent_messages]
     if waiting := waiting + committed.delayed_steps:
         record_waiting_tags(control, waiting, commits[-1].call.route.tagging)
+    return committed
+
+
+def _commit_with_notes(
+    control: Control, commits: list[Commit], sent: list[Outgoing], notes: CallNotes | None
+) -> Committed:
+    """Commit outcomes and notes, separately if the database refuses them together."""
+    if notes is None:
+        return _commit(control, commits, sent)
+
+    recorder = control.store.traffic.recorder
+    try:
+        return recorder.commit([commit.finished for commit in commits], sent=sent, notes=notes)
+    except Unavailable:
+        raise
+    except FlowError:
+        begun = recorder.commit((), notes=msgspec.structs.replace(notes, released=()))
+
+    committed = _commit(control, commits, sent)
+    committed.leased = begun.leased
+    control.store.traffic.owners.release(notes.worker, notes.released)
     return committed
 
 

@@ -7,6 +7,7 @@ until a commit can delete the message without a separate transaction.
 
 import threading
 from collections.abc import Callable, Iterable, Sequence, Sized
+from contextlib import AbstractContextManager
 from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple
@@ -74,6 +75,10 @@ class WorkQueue:
             with self._changed:
                 self._jobs.setdefault(handler, []).extend(added)
                 self._changed.notify()
+
+    def in_one_round(self) -> AbstractContextManager[object]:
+        """Return a context in which the thread takes no work."""
+        return self._changed
 
     def add_outcomes(self, outcomes: Sequence[Commit], linger: float) -> None:
         """Add outcomes, which may wait `linger` seconds for others."""

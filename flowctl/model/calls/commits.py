@@ -122,6 +122,19 @@ class Finished(Struct, kw_only=True):
         self.events = tuple(event for event in self.events if event.action not in EMITTED)
 
 
+class CallNotes(Struct, frozen=True, kw_only=True):
+    """What a worker records about its calls beside their outcomes, in the same commit."""
+
+    worker: str
+    running: Sequence[Call] = ()
+    inputs: Mapping[CallId, StoredInput] = {}
+    """Those of some running calls."""
+    leased: Sequence[CallId] = ()
+    lease_seconds: float = 0.0
+    released: Sequence[CallId] = ()
+    """The calls whose leases end, also if they are in `leased`."""
+
+
 class Passed(Struct, frozen=True):
     """The values that a stream has passed on."""
 
@@ -156,6 +169,8 @@ class Committed(Struct):
     """Replies to senders that wait for a canvas."""
     delayed_steps: list[Outgoing] = []
     """The further messages of canvases, which have become timers."""
+    leased: set[CallId] = set()
+    """Those of `CallNotes.leased` that no other worker owns."""
 
 
 class Claim(Struct, frozen=True, kw_only=True):

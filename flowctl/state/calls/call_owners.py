@@ -20,8 +20,9 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.calls.commits import Claim
 from flowctl.model.ids import CallId
 from flowctl.model.states import ALIVE, AgentStatus, CallStatus
-from flowctl.state.db.bulk_sql import chunks, insert_new, insert_rows
+from flowctl.state.db.bulk_sql import chunks, insert_new, insert_rows, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
+from flowctl.state.db.deferred_writes import DeferredWrites
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import delete, load, select, server_time, update, write_events
 from flowctl.state.db.tables import AgentRow, WorkerRow
@@ -31,6 +32,9 @@ _LEASE = ("call_id", "worker", "expires_at")
 _CLAIM = (*_LEASE, "queue", "message")
 _REPLACE = "ON CONFLICT (call_id) DO UPDATE SET " + ", ".join(
     f"{column} = excluded.{column}" for column in _CLAIM[1:]
+)
+_OWN_LEASE = (
+    "SELECT call_id FROM call_owner WHERE call_id = {0} AND worker = {1} AND expires_at = {2}"
 )
 # By the queue, because not every account may read the message.
 _IS_CLAIMED = CallOwnerRow.queue != SQL("''")
@@ -50,20 +54,7 @@ class CallOwners(Repository):
         The others belong to another worker. Read the outcomes of calls after this, not before: an
         outcome may be committed until the lease is taken.
         """
-        now = server_time(self.database)
-        until = now + timedelta(seconds=seconds)
-        is_free = CallOwnerRow.worker.in_([worker, ""]) | (CallOwnerRow.expires_at < now)
-        leased: set[CallId] = set()
-        for chunk in chunks(sorted(set(ids))):
-            named = CallOwnerRow.call_id.in_(chunk)
-            update(self.database, CallOwnerRow, [named, is_free], worker=worker, expires_at=until)
-            rows = [(call_id, worker, micros(until)) for call_id in chunk]
-            insert_new(self.database, "call_owner", _LEASE, rows)
-            owned = select(
-                self.database, [CallOwnerRow.call_id], named, CallOwnerRow.worker == worker
-            )
-            leased |= {CallId(call_id) for (call_id,) in owned}
-        return leased
+        return lease_calls(self.database, worker, ids, seconds)
 
     @idempotent_writing
     def claim(self, claims: Sequence[Claim]) -> None:
@@ -92,11 +83,7 @@ class CallOwners(Repository):
     @idempotent_writing
     def release(self, worker: str, ids: Sequence[CallId]) -> None:
         """End the leases of a worker on these calls."""
-        for chunk in chunks(ids):
-            named = CallOwnerRow.call_id.in_(chunk)
-            of_worker = CallOwnerRow.worker == worker
-            if delete(self.database, CallOwnerRow, named, of_worker, _IS_UNCLAIMED) < len(chunk):
-                _abandon_claims(self.database, named, of_worker)
+        release_calls(self.database, worker, ids)
 
     @idempotent_writing
     def release_all(self, worker: str) -> None:
@@ -164,6 +151,43 @@ class CallOwners(Repository):
             CallRow.id.not_in(leased_ids(self.database)),
             CallRow.worker.not_in(busy),
         ]
+
+
+def lease_calls(
+    database: Database, worker: str, ids: Sequence[CallId], seconds: float
+) -> set[CallId]:
+    """Lease calls in the present transaction; see `CallOwners.lease`."""
+    if isinstance(database, DeferredWrites):
+        database.leases = database.leases._replace(worker=worker, new=ids, seconds=seconds)
+        return set(ids)
+
+    now = server_time(database)
+    until = now + timedelta(seconds=seconds)
+    rows = [(call_id, worker, micros(until)) for call_id in sorted(set(ids))]
+    insert_new(database, "call_owner", _LEASE, rows)
+
+    leased = {CallId(call_id) for (call_id,) in look_up(database, _OWN_LEASE, rows)}
+    if older := set(ids) - leased:
+        is_free = CallOwnerRow.worker.in_([worker, ""]) | (CallOwnerRow.expires_at < now)
+        for chunk in chunks(sorted(older)):
+            named = CallOwnerRow.call_id.in_(chunk)
+            update(database, CallOwnerRow, [named, is_free], worker=worker, expires_at=until)
+            owned = select(database, [CallOwnerRow.call_id], named, CallOwnerRow.worker == worker)
+            leased |= {CallId(call_id) for (call_id,) in owned}
+    return leased
+
+
+def release_calls(database: Database, worker: str, ids: Sequence[CallId]) -> None:
+    """End the leases of a worker on these calls, in the present transaction."""
+    if isinstance(database, DeferredWrites):  # the statement refuses calls with claims
+        database.leases = database.leases._replace(worker=worker, ended=ids)
+        return
+
+    for chunk in chunks(ids):
+        named = CallOwnerRow.call_id.in_(chunk)
+        of_worker = CallOwnerRow.worker == worker
+        if delete(database, CallOwnerRow, named, of_worker, _IS_UNCLAIMED) < len(chunk):
+            _abandon_claims(database, named, of_worker)
 
 
 def _agents_with(statuses: frozenset[AgentStatus]) -> Any:

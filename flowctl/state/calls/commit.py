@@ -9,7 +9,7 @@ record, but its messages are stored.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from itertools import chain
 from operator import attrgetter, itemgetter
@@ -21,7 +21,7 @@ from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.model.addresses import is_dead
 from flowctl.model.calls.call_events import BATCH, Attempt, Link, pack
 from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.commits import Committed, Finished, Known
+from flowctl.model.calls.commits import CallNotes, Committed, Finished, Known
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.pointers import read_pointer
@@ -31,11 +31,17 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.canvas import calls_below_root
 from flowctl.portable.tasks.derived_ids import vendor_state
 from flowctl.state.calls.app_requests import write_requests
-from flowctl.state.calls.call_owners import end_claims, note_interruptions
+from flowctl.state.calls.call_owners import (
+    end_claims,
+    lease_calls,
+    note_interruptions,
+    release_calls,
+)
 from flowctl.state.calls.call_rows import (
     COLUMNS,
     OUTCOME,
     OUTCOME_WITHOUT_INPUT,
+    PROGRESS,
     PROGRESS_WITH_INPUT,
     WITH_INPUT,
     call_row,
@@ -49,7 +55,15 @@ from flowctl.state.calls.places import commit_places
 from flowctl.state.calls.run_rows import close_calls, count_finished
 from flowctl.state.calls.sent_calls import add_outputs, count_sent_earlier, record_sent_calls
 from flowctl.state.calls.task_entries import chord_joined, chord_of_part, commit_entries
-from flowctl.state.db.bulk_sql import Row, chunks, delete_keys, insert_new, non_empty, upsert
+from flowctl.state.db.bulk_sql import (
+    Row,
+    chunks,
+    delete_keys,
+    insert_new,
+    look_up,
+    non_empty,
+    upsert,
+)
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.deferred_writes import DeferredWrites
 from flowctl.state.db.fields import encode
@@ -79,7 +93,16 @@ _requests = attrgetter("requests")
 _place = attrgetter("place")
 _entries = attrgetter("entries")
 _STATUS = COLUMNS.index("status")
-_KNOWN_STATUSES = sorted(TERMINAL | {CallStatus.RETRYING, CallStatus.RUNNING})
+_KNOWN_STATUSES = ", ".join(
+    f"'{status}'" for status in sorted(TERMINAL | {CallStatus.RETRYING, CallStatus.RUNNING})
+)
+_IS_REOPENED_RETRY = "status = 'queued' AND attempt > 1"
+_IS_LAUNCHED = "status = 'waiting' AND started_at IS NOT NULL"
+_PREVENTS_RUN = f"attempt > 1 OR status || '' = 'failed' OR NOT {IS_UNRUN}"
+_KNOWN = f"""SELECT id, status, attempt, {IS_UNRUN} FROM "call" WHERE id = {{0}}
+AND (status || '' IN ({_KNOWN_STATUSES}) OR {_IS_REOPENED_RETRY} OR {_IS_LAUNCHED})
+AND ({_PREVENTS_RUN})"""
+_RUNNING = """SELECT id, attempt, worker FROM "call" WHERE id = {0} AND status || '' = 'running'"""
 
 
 class Recorder(Repository):
@@ -92,49 +115,37 @@ class Recorder(Repository):
         if database.driver.has_procedures:
             self._single_statement = SingleStatement(database)
 
-    def commit(self, batch: Sequence[Finished], *, sent: Sequence[Outgoing] = ()) -> Committed:
+    def commit(
+        self,
+        batch: Sequence[Finished],
+        *,
+        sent: Sequence[Outgoing] = (),
+        notes: CallNotes | None = None,
+    ) -> Committed:
         """Record outcomes with their results, events and messages, and advance their canvases.
 
         A call with an outcome keeps it, and nothing of the later one is written. Repeating a batch
         is safe. `sent` has earlier messages that the broker has confirmed; they leave the outbox.
+        With `notes`, the batch may be empty.
         """
-        if self._single_statement and _may_be_one_statement(batch, sent):
-            write = partial(write_commit, batch=batch, confirmed=sent, cache=self._canvas_cache)
-            if committed := self._single_statement.attempt(write):
+        cache = self._canvas_cache
+        write = partial(write_commit, batch=batch, confirmed=sent, cache=cache, notes=notes)
+        if self._single_statement and _may_be_one_statement(batch, sent, notes):
+            committed = self._single_statement.attempt(write)
+            if committed is not None:
                 return committed
-        return self._commit_in_transaction(batch, sent)
+        return self._commit_in_transaction(write)
 
     @idempotent_writing
-    def _commit_in_transaction(
-        self, batch: Sequence[Finished], confirmed: Sequence[Outgoing]
-    ) -> Committed:
-        return write_commit(self.database, batch, confirmed, self._canvas_cache)
+    def _commit_in_transaction(self, write: Callable[[Database], Committed]) -> Committed:
+        return write(self.database)
 
     @idempotent_writing
     def begin(
         self, calls: Sequence[Call], inputs: Mapping[CallId, StoredInput] | None = None
     ) -> None:
         """Record running calls, and the inputs of some; a call with an outcome keeps it."""
-        by_id = {call.id: call for call in calls}
-
-        # Their worker died, and they run again: the start of these attempts has an event.
-        is_running = [CallRow.id.in_(list(by_id)), CallRow.status == CallStatus.RUNNING]
-        earlier = select(self.database, [CallRow.id, CallRow.attempt, CallRow.worker], *is_running)
-        resumed = {(id_, attempt) for id_, attempt, _ in earlier}
-        if taken_over := [id_ for id_, _, worker in earlier if worker != by_id[id_].worker]:
-            note_interruptions(self.database, CallRow.id.in_(taken_over))
-
-        written = [by_id[CallId(id_)] for id_ in sorted(write_calls(self.database, by_id.values()))]
-        starts = [Finished(call=call) for call in written if (call.id, call.attempt) not in resumed]
-        rows = {start.call.id: call_row(self.database, start.call) for start in starts}
-        write_events(self.database, _events(self.database, starts, rows, _no_canvas))
-
-        with_inputs = [
-            call_row(self.database, call, given.text, given.type)
-            for call in written
-            if inputs and (given := inputs.get(call.id))
-        ]
-        upsert(self.database, "call", WITH_INPUT, with_inputs, PROGRESS_WITH_INPUT)
+        _write_running(self.database, calls, inputs or {})
 
     @reading
     def known_calls(self, ids: Sequence[str]) -> dict[CallId, Known]:
@@ -144,18 +155,12 @@ class Recorder(Repository):
 
 def known_calls(database: Database, ids: Sequence[str]) -> dict[CallId, Known]:
     """Read records in the present transaction; see `Recorder.known_calls`."""
-    is_reopened_retry = (CallRow.status == CallStatus.QUEUED) & (CallRow.attempt > 1)
-    is_launched = (CallRow.status == CallStatus.WAITING) & SQL("started_at IS NOT NULL")
-    is_known = CallRow.status.in_(_KNOWN_STATUSES) | is_reopened_retry | is_launched
-    prevents_run = SQL(f"(attempt > 1 OR status || '' = 'failed' OR NOT {IS_UNRUN})")
-    where = [CallRow.id.in_(list(ids)), is_known, prevents_run]
-
-    rows = select(database, (CallRow.id, CallRow.status, CallRow.attempt, SQL(IS_UNRUN)), *where)
+    rows = look_up(database, _KNOWN, [(id_,) for id_ in set(ids)])
     unsent = load_unsent(database, [row[0] for row in rows])
 
     return {
         id_: Known(
-            status=status,
+            status=CallStatus(status),
             attempt=attempt,
             outgoing=tuple(unsent.get(id_, ())),
             is_unrun=bool(unrun),
@@ -164,8 +169,15 @@ def known_calls(database: Database, ids: Sequence[str]) -> dict[CallId, Known]:
     }
 
 
-def _may_be_one_statement(batch: Sequence[Finished], confirmed: Sequence[Outgoing]) -> bool:
-    """Return whether an attempt is worth its time; the commit's result does not depend on it."""
+def _may_be_one_statement(
+    batch: Sequence[Finished], confirmed: Sequence[Outgoing], notes: CallNotes | None
+) -> bool:
+    """Return whether a statement can write the notes, and an attempt is worth its time."""
+    if notes and notes.released:  # the statement writes each row once
+        begun = {*notes.leased, *(call.id for call in notes.running)}
+        if not begun.isdisjoint(notes.released):
+            return False
+
     messages = len(confirmed)
     for outcome in batch:
         if (
@@ -189,12 +201,31 @@ def write_commit(
     batch: Sequence[Finished],
     confirmed: Sequence[Outgoing] = (),
     cache: CanvasCache | None = None,
+    notes: CallNotes | None = None,
 ) -> Committed:
     """Write a commit in the present transaction; see `Recorder.commit`."""
     if confirmed:
         forget(database, confirmed)
     if queued := _queued_calls(batch):
         close_calls(database, queued)
+    if notes and notes.running:  # before the outcomes, since one of the calls may have ended
+        _write_running(database, notes.running, notes.inputs)
+
+    committed = _write_batch(database, batch, cache)
+    if notes and notes.leased:
+        committed.leased = lease_calls(database, notes.worker, notes.leased, notes.lease_seconds)
+    if notes and notes.released:  # after the end of their claims
+        release_calls(database, notes.worker, notes.released)
+    if any(map(_place, batch)):  # last, since all held calls of the network wait for it
+        commit_places(database, batch, committed.won)
+    return committed
+
+
+def _write_batch(
+    database: Database, batch: Sequence[Finished], cache: CanvasCache | None
+) -> Committed:
+    if not batch:
+        return Committed(set())
     if reports := list(filter(_failed_canvas, batch)):
         Canvases(database, cache).supersede_outdated(reports)
 
@@ -220,9 +251,39 @@ def write_commit(
 
     if any(map(_requests, batch)):  # after the locks of canvases, as in a cancellation
         write_requests(database, [*new, *(outcome for outcome in batch if not outcome.record)])
-    if any(map(_place, batch)):  # last, since all held calls of the network wait for it
-        commit_places(database, batch, committed.won)
     return committed
+
+
+def _write_running(
+    database: Database, calls: Sequence[Call], inputs: Mapping[CallId, StoredInput]
+) -> None:
+    # Sorted, so that transactions lock the rows in the same order.
+    by_id = {call.id: call for call in sorted(calls, key=attrgetter("id"))}
+    if isinstance(database, DeferredWrites):  # all rows are new, and need the same columns
+        resumed = set()
+        inputs = dict.fromkeys(by_id, StoredInput()) | dict(inputs)
+    else:
+        resumed = _note_resumed(database, by_id)
+
+    rows = {id_: call_row(database, call) for id_, call in by_id.items()}
+    with_input = [
+        (*row, given.text, given.type) for id_, row in rows.items() if (given := inputs.get(id_))
+    ]
+    without_input = [row for id_, row in rows.items() if id_ not in inputs]
+    written = upsert(database, "call", WITH_INPUT, with_input, PROGRESS_WITH_INPUT)
+    written |= upsert(database, "call", COLUMNS, without_input, PROGRESS)
+
+    reported = written - resumed
+    starts = [Finished(call=call) for id_, call in by_id.items() if id_ in reported]
+    write_events(database, _events(database, starts, rows, _no_canvas))
+
+
+def _note_resumed(database: Database, calls: Mapping[CallId, Call]) -> set[str]:
+    """Note which calls have lost their worker; return those whose start has an event already."""
+    earlier = look_up(database, _RUNNING, [(id_,) for id_ in calls])
+    if taken_over := [id_ for id_, _, worker in earlier if worker != calls[id_].worker]:
+        note_interruptions(database, CallRow.id.in_(taken_over))
+    return {id_ for id_, attempt, _ in earlier if attempt == calls[id_].attempt}
 
 
 def _queued_calls(batch: Sequence[Finished]) -> list[tuple[str, str]]:

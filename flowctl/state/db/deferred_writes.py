@@ -2,11 +2,11 @@
 
 The code of the commit runs unchanged against it, and finds an empty database: every row is new.
 Whatever else the code does (a query, an update, another table, another column) raises
-`NeedsTransaction`.
+`NeedsTransaction`. Leases are collected apart, because the server computes their times.
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 from flowctl.state.db.database import Database
 from flowctl.state.db.drivers import Rows
@@ -14,6 +14,15 @@ from flowctl.state.db.drivers import Rows
 
 class NeedsTransaction(Exception):
     """The commit does something that one statement cannot."""
+
+
+class LeaseChanges(NamedTuple):
+    """The calls that a worker leases, and those whose leases end."""
+
+    worker: str = ""
+    new: Sequence[str] = ()
+    seconds: float = 0.0
+    ended: Sequence[str] = ()
 
 
 class DeferredWrites:
@@ -29,6 +38,7 @@ class DeferredWrites:
         self._deletes = deletes
         self.deleted: dict[str, Rows] = {}
         self.inserted: dict[str, Rows] = {}
+        self.leases = LeaseChanges()
         self.canvas = ""
         """The canvas that must be running, without a failure, when the writes are sent."""
 

@@ -2,7 +2,8 @@
 
 This module knows tables and rows, not what they mean: `DeferredWrites` collects them from the code
 that also runs in the general transaction. The server checks what that code assumed, and writes all
-or nothing.
+or nothing. Only one row may exist already: the record of a running call, if the same attempt of the
+same worker replaces it and ends its lease.
 
 A small commit calls a procedure, whose plans are made once per connection. A large one is sent
 column by column, with a value that all rows share only once, which is worth a second round trip and
@@ -89,9 +90,11 @@ class SingleStatement(Repository):
     def _run[T](self, write: Callable[[Database], T]) -> T | None:
         writes = DeferredWrites(self.database, _INSERTS, _DELETES)
         value = write(cast("Database", writes))
-        if "call" not in writes.inserted:  # its key keeps a repeated statement from writing twice
+        # Their keys keep a repeated statement from writing twice.
+        if "call" not in writes.inserted and (writes.inserted or not writes.leases.new):
             raise NeedsTransaction("call")
-        send = _send_columns if _is_large(writes) and not writes.canvas else _call_procedure
+        needs_procedure = writes.canvas or writes.leases.worker
+        send = _call_procedure if needs_procedure or not _is_large(writes) else _send_columns
         with representable():
             return value if send(self.database.cursor(), writes) else None
 
@@ -105,11 +108,12 @@ def _is_large(writes: DeferredWrites) -> bool:
 # Small commits
 
 _PARAMETERS = {"call": "calls", "result": "results", "event": "told", "outbox": "posted"}
-"""Workers of earlier releases call the procedure, too: its parameters must not change."""
-_RECORD = "record_fresh(%s, %s, %s, %s, %s)"
+_KEPT = {"id", "at"}
+"""The columns of a running call that its outcome does not replace."""
+_RECORD = "record_commit(%s, %s, %s, %s, %s, %s, %s, %s, %s)"
 _CALL = f"SELECT {_RECORD}"
 _CALL_IN_RUNS = f"SELECT CASE WHEN {_RECORD} THEN record_in_runs(%s, %s, %s) ELSE FALSE END"
-"""Runs of a single call do not need the second procedure, and earlier releases do not know it."""
+"""Runs of a single call do not need the second procedure."""
 _IN_CANVAS = (
     " FROM (SELECT FROM canvas WHERE id = %s AND NOT failed FOR UPDATE SKIP LOCKED) AS running"
 )
@@ -140,6 +144,16 @@ END
 $$
 """
 """Both procedures delete row by row, by an index: a plan lasts, also one for an empty table."""
+_FRESH = """
+CREATE OR REPLACE FUNCTION record_fresh(calls json, results json, told json, posted json, sent json)
+RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN record_commit(calls, results, told, posted, sent, NULL, NULL, NULL, NULL);
+END
+$$
+"""
+"""Workers of the previous release call this procedure: its parameters must not change."""
+_NOW = "(extract(epoch from clock_timestamp()) * 1000000)::bigint"
 _DEFAULTS = """
 SELECT relname, attname, pg_get_expr(adbin, adrelid) FROM pg_attrdef
 JOIN pg_attribute ON attrelid = adrelid AND attnum = adnum AND attnotnull
@@ -154,18 +168,30 @@ def install(database: Database) -> None:
 
 
 def procedure(defaults: Mapping[tuple[str, str], str]) -> str:
-    """Return the definitions of both procedures; the first returns false if it wrote nothing.
+    """Return the definitions of the procedures; the first returns false if it wrote nothing.
 
     `defaults` are SQL expressions by table and column: workers of earlier releases omit newer
     columns.
     """
-    inserts = "".join(_insert(table, defaults) for table in _PARAMETERS)
+    inserts = "".join(
+        f"""
+    IF {parameter} IS NOT NULL THEN
+        {_insert(table, defaults)};
+    END IF;"""
+        for table, parameter in _PARAMETERS.items()
+        if table != "call"
+    )
+    outcome = ", ".join(f"{name} = excluded.{name}" for name in sorted(_INSERTS["call"] - _KEPT))
     return f"""
-CREATE OR REPLACE FUNCTION record_fresh(calls json, results json, told json, posted json, sent json)
+CREATE OR REPLACE FUNCTION record_commit(
+    calls json, results json, told json, posted json, sent json,
+    holder text, leased text[], lease_micros bigint, released text[]
+)
 RETURNS boolean LANGUAGE plpgsql
 SET lock_timeout = '5s' SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     gone record;
+    written bigint;
     ids text[] := ARRAY(SELECT json_array_elements(calls) ->> 'id');
 BEGIN
     IF {_HAS_DEPENDENTS} THEN
@@ -176,12 +202,30 @@ BEGIN
             DELETE FROM outbox
             WHERE message_id = gone.message_id AND attempt = gone.attempt AND queue = gone.queue;
         END LOOP;
+    END IF;
+    IF released IS NOT NULL THEN
+        {_insert("call", defaults)}
+        ON CONFLICT (id) DO UPDATE SET {outcome}
+        WHERE call.id = ANY (released) AND call.status = 'running'
+            AND call.worker = excluded.worker AND call.attempt = excluded.attempt;
+        GET DIAGNOSTICS written = ROW_COUNT;
+        IF written < cardinality(ids) THEN
+            RAISE unique_violation;
+        END IF;
+        DELETE FROM call_owner WHERE call_id = ANY (released) AND worker || '' = holder;
+    ELSIF calls IS NOT NULL THEN
+        {_insert("call", defaults)};
     END IF;{inserts}
+    IF leased IS NOT NULL THEN
+        INSERT INTO call_owner (call_id, worker, expires_at)
+        SELECT unnest(leased), holder, {_NOW} + lease_micros;
+    END IF;
     RETURN TRUE;
-EXCEPTION WHEN unique_violation THEN
+EXCEPTION WHEN unique_violation OR cardinality_violation THEN
     RETURN FALSE;
 END
 $$;
+{_FRESH};
 {_IN_RUNS}"""
 
 
@@ -192,11 +236,8 @@ def _insert(table: str, defaults: Mapping[tuple[str, str], str]) -> str:
         f"COALESCE({name}, {defaults[table, name]})" if (table, name) in defaults else name
         for name in names
     ]
-    return f"""
-    IF {parameter} IS NOT NULL THEN
-        INSERT INTO {table} ({", ".join(names)})
-        SELECT {", ".join(values)} FROM json_populate_recordset(NULL::{table}, {parameter});
-    END IF;"""
+    return f"""INSERT INTO {table} ({", ".join(names)})
+        SELECT {", ".join(values)} FROM json_populate_recordset(NULL::{table}, {parameter})"""
 
 
 def _call_procedure(cursor: Any, writes: DeferredWrites) -> bool:
@@ -206,12 +247,14 @@ def _call_procedure(cursor: Any, writes: DeferredWrites) -> bool:
         writes.inserted.get("queued_call"),
         writes.inserted.get("finished_count"),
     ]
+    worker, leased, seconds, released = writes.leases
 
     statement = _CALL
+    values: list[Any] = [json_rows(*group) if group else None for group in groups]
+    values += [worker, sorted(set(leased)) or None, round(seconds * 1e6), list(released) or None]
     if any(of_runs):
         statement = _CALL_IN_RUNS
-        groups += of_runs
-    values = [json_rows(*group) if group else None for group in groups]
+        values += [json_rows(*group) if group else None for group in of_runs]
     if writes.canvas:
         statement += _IN_CANVAS
         values.append(writes.canvas)
