@@ -21,7 +21,7 @@ from agentd.worker.intake.consumer import (
     ranked_lane,
 )
 from agentd.worker.intake.partition_demand import Demand, PartitionIntake
-from agentd.worker.intake.prefetch import Holding, Load, decide, is_outdated
+from agentd.worker.intake.prefetch import Holding, Load, decide, has_room, is_outdated, stays_singly
 from agentd.worker.intake.rated_gathers import RatedGathers
 from agentd.worker.intake.task_turns import LaneTurns
 from agentd.worker.intake.triage import Triage, lane_of
@@ -47,6 +47,7 @@ class PrefetchControl:
         triage: Triage,
         consumer: Consumer,
         partitions: PartitionIntake,
+        in_flight: Collection[ActiveCall],
     ) -> None:
         self.holding = Holding()
         self.is_open = False
@@ -58,10 +59,13 @@ class PrefetchControl:
         self._triage = triage
         self._consumer = consumer
         self._partitions = partitions
+        self._in_flight = in_flight
         self._lane_turns = LaneTurns()
         self._rated_gathers = RatedGathers()
         self._counted = 0
         self._has_claims = False
+        self._is_limited = True
+        """Whether something else than the decision limits the prefetch."""
         self._has_stuck_gathers = False
 
     @property
@@ -92,13 +96,26 @@ class PrefetchControl:
         """Note that calls have arrived, started or ended."""
         recent = self._sides.stable.recent
         has_others = self._has_claims or self._admission.canary
-        if has_others or is_outdated(self.holding, recent, self._counted):
+        if has_others or (is_outdated(self.holding, recent, self._counted) and self._may_differ()):
             self.due = 0.0
+
+    def _may_differ(self) -> bool:
+        """Return whether the prefetch depends on the calls that are here now."""
+        stable = self._sides.stable
+        slots = self.holding.slots
+        if self._is_limited or not has_room(len(self._in_flight), slots) or stable.slots() != slots:
+            return True
+
+        admission = self._admission
+        is_shared = self._consumer.has_lanes or self._triage.separate or admission.has_partitions
+        has_rates = admission.rate.per_second or admission.slow_rates.all
+        if is_shared or has_rates or admission.waiting:
+            return True
+        return not stays_singly(self.holding, stable.recent)
 
     def apply(
         self,
         assignment: Assignment | None,
-        in_flight: Collection[ActiveCall],
         demand: Callable[[Demand], None],
         *,
         accepts: bool,
@@ -115,8 +132,9 @@ class PrefetchControl:
         now = admission.clock.monotonic()
         by_rate = self._prefetch_by_rate(len(running) + self._sides.extra, now)
         most = min(most, by_rate) if self.is_open else 0
+        self._is_limited = most < holding.calls or not self.is_open
 
-        self._update_lane_turns(running, in_flight)
+        self._update_lane_turns(running)
         by_lane = self._prefetch_of_gathers(running, by_rate, now)
         by_lane |= self._prefetch_by_lane(running, most)
         self.due = min(
@@ -130,7 +148,7 @@ class PrefetchControl:
         singly = {lane for lane in by_lane if holding.singly and kind_of_lane(lane) not in in_bulk}
         for_ended = 0 if holding.singly else min(most, holding.spare) // 4
         windows = Windows(by_lane | of_intake, accepts, singly, for_ended, holding.slots == 1)
-        self._consumer.set_prefetch(windows, self._deliveries_of_blocked(in_flight))
+        self._consumer.set_prefetch(windows, self._deliveries_of_blocked())
 
         # Without a free slot, no delivery shows a backlog.
         is_full = holding.singly and len(running) >= holding.slots
@@ -161,13 +179,11 @@ class PrefetchControl:
             return slow_rates.of_processor.max_prefetch(running, now)
         return self._admission.rate.max_prefetch(running, _RATE_SECONDS)
 
-    def _update_lane_turns(
-        self, running: Sequence[ActiveCall], in_flight: Collection[ActiveCall]
-    ) -> None:
+    def _update_lane_turns(self, running: Sequence[ActiveCall]) -> None:
         if (lane := self._lane_turns.next_lane) is None:
             return
 
-        arriving = (call for call in in_flight if call.state in _BEING_CHECKED)
+        arriving = (call for call in self._in_flight if call.state in _BEING_CHECKED)
         is_unused = len(running) < self.holding.slots and lane not in map(self._lane_of, arriving)
         started = [(self._lane_of(call), call.started) for call in running]
         self._lane_turns.update(started, self._admission.clock.monotonic(), is_unused=is_unused)
@@ -183,13 +199,15 @@ class PrefetchControl:
         by_lane = Counter((lane_of(call.route), call.route.rank) for call in waiting)
         starts = (count // stable.batch_size(lane) for (lane, _), count in by_lane.items())
         shared_mean = stable.pace.mean if stable.pace.known else inf
+        slots = stable.slots()
         load = Load(
             now=self._admission.clock.monotonic(),
-            slots=stable.slots(),
+            slots=slots,
             started=[call.started for call in stable.running_calls()],
             waiting=max(starts, default=0),
             waiting_since=min((call.delivered for call in waiting), default=inf),
             shared_mean=shared_mean if stable.pool.limit else None,
+            has_room=has_room(len(self._in_flight), slots),
         )
 
         holding = decide(load, stable.recent, self.holding)
@@ -275,11 +293,11 @@ class PrefetchControl:
             return False
         return admission.clock.monotonic() - admission.waiting[-1].delivered > CLAIMED_AFTER
 
-    def _deliveries_of_blocked(self, calls: Collection[ActiveCall]) -> list[tuple[QueueName, Tag]]:
+    def _deliveries_of_blocked(self) -> list[tuple[QueueName, Tag]]:
         blocked = self._triage.blocked
         return [
             (call.route.queue, tag)
-            for call in (calls if blocked else ())
+            for call in (self._in_flight if blocked else ())
             if call.route.socket.name in blocked
             for tag in call.tags.copy()  # the committer takes them
         ]

@@ -131,7 +131,12 @@ class Worker:
         self._consumer = self._make_consumer(control)
         self._consumer.on_blocking = self._inbox.callback_for(self._unblock)
         self._prefetch = PrefetchControl(
-            self._sides, self._admission, self._triage, self._consumer, self._partitions
+            self._sides,
+            self._admission,
+            self._triage,
+            self._consumer,
+            self._partitions,
+            self._in_flight.values(),
         )
         self._lingering = Lingering(self._admission, self._consumer, self._in_flight, self._clock)
         self._handover = Handover(control, self._consumer, self._in_flight.values())
@@ -740,9 +745,7 @@ class Worker:
         accepts = not (self._handover.check() or is_closed or is_unable)
 
         most = self._idle_timer.max_prefetch(assignment)
-        calls = self._in_flight.values()
-        demand = self._committer.demand
-        if self._prefetch.apply(assignment, calls, demand, accepts=accepts, most=most):
+        if self._prefetch.apply(assignment, self._committer.demand, accepts=accepts, most=most):
             self._give_back(keeps_batches=accepts)
 
     def _unblock(self, tags: Sequence[Tag]) -> None:

@@ -118,6 +118,11 @@ class Consumer:
         self.acks_due = inf
         """When `send_due_acks` must be called."""
 
+    @property
+    def has_lanes(self) -> bool:
+        """Whether there are further lanes beside `CALLS`."""
+        return len(self._queues) > 1
+
     def queues(self) -> frozenset[QueueName]:
         """Return the queues that are consumed."""
         return frozenset().union(*self._queues.values())

@@ -55,7 +55,7 @@ class PartitionIntake:
     def prefetch_by_lane(self, *, accepts: bool) -> dict[str, int]:
         """Return the prefetch of those lanes."""
         assignment = self._demand.assignment
-        lengths = held_lengths(assignment) if assignment else {}
+        lengths = held_lengths(assignment) if assignment and self.queues else {}
         return {
             queue: min(INTAKE_PREFETCH, lengths.get(whole_queue(queue), INTAKE_PREFETCH))
             if accepts

@@ -17,6 +17,9 @@ A call that was fetched *singly* can be returned at once. Calls *in bulk* cost t
 but return only together. When calls turn out longer than those before them, more wait than there
 should be spare calls, and the worker returns them.
 
+Spare calls make no difference while a quarter of the slots has no call. Such a worker *has room*:
+unless its calls are short, it begins to hold no spare calls, and does not decide for each call.
+
 Each lane (`consumer.py`) may fill the slots that the other lanes leave.
 """
 
@@ -42,6 +45,7 @@ _SOON = 0.15
 _GROWTH = 4
 """Spare calls that one recent call justifies."""
 _REVIEW = 0.1
+_ROOM = 0.75
 _TOLERATED = 10
 """The spare calls in bulk change only by more than this fraction: each change costs a consumer."""
 
@@ -58,6 +62,7 @@ class Load(NamedTuple):
     waiting_since: float = inf
     shared_mean: float | None = None
     """If executors run many calls at once: the mean duration of calls, `inf` while unknown."""
+    has_room: bool = False
 
 
 class Holding(NamedTuple):
@@ -105,6 +110,9 @@ def decide(load: Load, recent: RecentEnds, before: Holding) -> Holding:
 
     # Here and in `_spare_calls`, two limits keep a steady load from changing back and forth.
     is_short = spare > (2 if before.singly else 1) * slots
+    if load.has_room and not (is_short or before.spare) and load.shared_mean is None:
+        spare = 0
+
     timeout = _SOON if load.waiting == 1 and not is_stuck else SURPLUS_TIMEOUT
     is_surplus = is_full and load.waiting > 2 * spare and now - load.waiting_since >= timeout
     taken_ahead = slots * int(TAKEN_SECONDS / mean)
@@ -135,7 +143,27 @@ def _spare_calls(load: Load, mean: float, ended: int, before: int) -> int:
 def _review_at(load: Load, spare: int) -> float:
     if load.waiting and len(load.started) >= load.slots:
         return load.now + SURPLUS_TIMEOUT
-    return load.now + _REVIEW if spare and load.shared_mean is None else inf
+    is_needed = spare > int(load.has_room) and load.shared_mean is None
+    return load.now + _REVIEW if is_needed else inf
+
+
+def has_room(held: int, slots: int) -> bool:
+    """Return whether a worker with `held` calls in any state is far from its prefetch.
+
+    >>> [has_room(held, slots=8) for held in (5, 6)]
+    [True, False]
+    """
+    return held < _ROOM * slots
+
+
+def stays_singly(holding: Holding, recent: RecentEnds) -> bool:
+    """Return whether the recent calls are too few or too long to be fetched in bulk."""
+    if not holding.singly or holding.is_stuck or recent.count > MAX_SINGLY:
+        return False
+    if recent.count < MEASURED:
+        return True
+    mean = recent.seconds / recent.count
+    return seconds_to_hold(mean) <= 2 * mean
 
 
 def is_outdated(holding: Holding, recent: RecentEnds, counted: int) -> bool:
