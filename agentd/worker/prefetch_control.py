@@ -135,8 +135,8 @@ class PrefetchControl:
         self._is_limited = most < holding.calls or not self.is_open
 
         self._update_lane_turns(running)
-        by_lane = self._prefetch_of_gathers(running, by_rate, now)
-        by_lane |= self._prefetch_by_lane(running, most)
+        of_gathers = self._prefetch_of_gathers(running, by_rate, now)
+        by_lane = of_gathers | self._prefetch_by_lane(running, most)
         self.due = min(
             holding.review_at,
             self._lane_turns.expires_at,
@@ -161,15 +161,14 @@ class PrefetchControl:
         if changed := self._partitions.change(desired):
             demand(changed)
 
-        is_surplus = holding.is_stuck or holding.returns_waiting
-        if is_surplus:
-            self.note_returned(admission.waiting)
-        return (
-            not accepts
-            or is_surplus
-            or self._rated_gathers.has_surplus
-            or self._has_overdue_calls()
-        )
+        return self._note_surplus() or not accepts
+
+    def _note_surplus(self) -> bool:
+        """Return whether the waiting calls are too many or too old, and note their lanes."""
+        if self.holding.is_stuck or self.holding.returns_waiting:
+            self.note_returned(self._admission.waiting)
+            return True
+        return self._rated_gathers.has_surplus or self._has_overdue_calls()
 
     def _prefetch_by_rate(self, running: int, now: float) -> int:
         """Return how many calls the rate of the processor lets the worker hold."""

@@ -5,7 +5,7 @@ delivery is redelivered, flagged, when its consumer is gone; a full queue refuse
 drops them; an unroutable message raises an error.
 
 As in RabbitMQ, a message counts as `ready` while it waits in its queue. `README.md` beside this
-file describes the queues, replies and offers.
+file describes the queues and replies.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -237,15 +237,6 @@ class Broker(Protocol):
 
     def publish_soon(self, messages: Sequence[Outgoing]) -> Future[None]:
         """Like `publish`, without waiting: the future gets the result or error."""
-        ...
-
-    def offer(self, outgoing: Outgoing) -> Outgoing | None:
-        """Try to give a message that expects a reply directly to a consumer; wait for the confirm.
-
-        Return None if the consumer has replied to it or acknowledged it, or if it is durable. Else
-        return the message to publish, flagged as a repeat if the consumer may have received it. An
-        early reply is passed to the callback of `listen` in the calling thread.
-        """
         ...
 
     def block_reason(self) -> str:

@@ -89,10 +89,6 @@ class PriorityBroker:
             future.add_done_callback(self._forget_routes_after_failure)
         return future
 
-    def offer(self, outgoing: Outgoing) -> Outgoing | None:
-        """Offer a message without a priority."""
-        return outgoing if outgoing.message.priority else self.physical.offer(outgoing)
-
     def _forget_routes_after_failure(self, future: Future[None]) -> None:
         if not future.cancelled() and (error := future.exception()):
             self._forget_routes(error)

@@ -38,7 +38,7 @@ if {"agentd.worker", "agentd.worker.preloaded", "agentd.local"} & set(sys.orig_a
         elif call.message.again:
             way = "outbox"
         else:
-            way = "offer" if call.tags[0][1] >= 1 << 62 else "delivery"
+            way = "delivery"
         return Failure(type=f"refused-{way}", message=str(os.getpid()))
 
     START_RULES.insert(0, refuse_thirteen)
@@ -89,10 +89,6 @@ def test_delivery(net: Stage) -> None:
     refused, allowed = net.send("busy.more", [13, 14])
     assert refusal(net.wait_for_end([refused])[refused])[0] == "delivery"
     assert net.values([allowed]) == [15]
-
-
-def test_offer(flow: Flow) -> None:
-    repeat_until_refused("offer", lambda: flow.busy.more(13))
 
 
 def test_eager_step(flow: Flow) -> None:

@@ -1,4 +1,4 @@
-"""Calls whose sender waits for the reply, so that the embedded broker offers them to the worker."""
+"""Calls whose sender waits for the reply."""
 
 from dataclasses import replace
 from pathlib import Path

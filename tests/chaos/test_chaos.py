@@ -23,7 +23,7 @@ def test_nothing_is_lost_whichever_process_is_killed(
     assert verdict.accepted > 0
 
 
-def test_no_offered_call_is_lost_whichever_process_is_killed(tmp_path: Path) -> None:
+def test_no_awaited_call_is_lost_whichever_process_is_killed(tmp_path: Path) -> None:
     with pair("embedded", tmp_path) as (cluster, _):
         verdict = wreak(CALLS, cluster, seconds=300, kills=12, pause=0.7, seed=20261226)
     assert (verdict.lost, verdict.doubled, verdict.wrong) == ([], [], []), verdict.sentence()

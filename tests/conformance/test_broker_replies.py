@@ -12,7 +12,7 @@ from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.values import MAX_REPLIED, Value
 from flowctl.model.states import CallStatus
-from tests.support.inbox import TIMEOUT, Inbox, consume_into_inbox, message, until
+from tests.support.inbox import TIMEOUT, Inbox, message, until
 
 Connect = Callable[[], Broker]
 
@@ -134,19 +134,3 @@ def test_non_reply_message_is_not_parsed_as_a_reply() -> None:
     assert read_reply(message()) is None
     assert read_reply(message(extra={"flowctl-status": "failed"}, body=b"[1]")) is None
     assert read_reply(message(extra={"flowctl-status": "odd"})) is None
-
-
-def test_offered_message_is_delivered_once_if_the_remainder_is_published(
-    connect: Connect, queue: str
-) -> None:
-    client, worker = connect(), connect()
-    address = client.listen(Ear().receive)
-    with consume_into_inbox(worker, queue, ack=True) as inbox:
-        for number in range(20):
-            call = Outgoing(queue=queue, message=message(str(number), reply_to=address))
-            if left := client.offer(call):
-                client.publish([left])
-        inbox.wait_body("19")
-    assert list(dict.fromkeys(inbox.bodies())) == [str(number) for number in range(20)]
-    unflagged = [one.message.id for one in inbox.all if not one.message.again]
-    assert len(unflagged) == len(set(unflagged))

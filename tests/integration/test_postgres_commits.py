@@ -10,8 +10,8 @@ import psycopg2
 import pytest
 
 from flowctl.features.reports.services.opened_reports import StoppedClock
-from flowctl.model.calls.calls import Event
-from flowctl.model.calls.commits import Committed, Finished
+from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.commits import CallNotes, Committed, Finished
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
@@ -24,7 +24,7 @@ from flowctl.state.db.postgres_commit import MANY_CALLS
 from flowctl.state.store import Store, open_store
 from tests.servers.postgres import PostgresServer
 from tests.support.canvases import launch_commit, pipeline, step, success_commit
-from tests.support.stores import NOON, empty, finished_commit, outgoing
+from tests.support.stores import NOON, call, empty, finished_commit, outgoing
 from tests.support.transactions import recorded_transactions
 
 
@@ -160,10 +160,70 @@ def within_a_pipeline(store: Store) -> Callable[[], Committed]:
     return lambda: recorder.commit([success_commit(second)], sent=[second])
 
 
+def running(id_: str, worker: str = "w1", attempt: int = 1) -> Call:
+    return call(id_, status=CallStatus.RUNNING, finished_at=None, worker=worker, attempt=attempt)
+
+
+def with_long_calls(store: Store) -> Callable[[], Committed]:
+    """One long call ends, one goes on, and two begin; a bystander is leased to another worker."""
+    recorder = store.traffic.recorder
+    store.traffic.owners.lease("w2", ["bystander"], 60)
+    earlier = [running("ends"), running("goes on")]
+    ids = [record.id for record in earlier]
+    recorder.commit((), notes=CallNotes(worker="w1", running=earlier, leased=ids, lease_seconds=60))
+
+    notes = CallNotes(
+        worker="w1", running=[running("small"), running("large")],
+        inputs={"small": keep(Value(b"7"))}, leased=["small", "large", "waits"], lease_seconds=60,
+        released=["ends"],
+    )  # fmt: skip
+    batch = [finished_commit("ends", outgoing("o1"), worker="w1"), finished_commit("short")]
+    return lambda: recorder.commit(batch, notes=notes)
+
+
+def test_notes_of_long_calls_take_one_statement(store: Store, transactions: list[Mode]) -> None:
+    record = with_long_calls(store)
+    assert transactions == [Mode.HOT]  # the bystander
+    assert record() == Committed({"ends", "short"}, leased={"small", "large", "waits"})
+    assert transactions == [Mode.HOT]
+
+    leases = ["bystander", "ends", "goes on", "small", "large", "waits"]
+    assert store.traffic.owners.lease("w3", leases, 60) == {"ends"}
+
+
+@pytest.mark.parametrize("later", [running("c1", "w2"), running("c1", attempt=2)])
+def test_the_record_of_another_start_takes_a_transaction(
+    store: Store, transactions: list[Mode], later: Call
+) -> None:
+    recorder = store.traffic.recorder
+    recorder.commit((), notes=CallNotes(worker=later.worker, running=[later]))
+    assert transactions == []
+
+    retry = finished_commit("c1", worker="w1", status=CallStatus.RETRYING)
+    committed = recorder.commit([retry], notes=CallNotes(worker="w1", released=["c1"]))
+    assert transactions == [Mode.HOT]
+    assert committed.won == ({"c1"} if later.attempt == 1 else set())
+
+
+def test_a_statement_takes_no_lease_of_another_worker(store: Store) -> None:
+    store.traffic.owners.lease("w2", ["taken"], 60)
+    notes = CallNotes(worker="w1", leased=["free", "taken"], lease_seconds=60)
+    for _ in range(2):  # the answer to the first may be lost
+        assert store.traffic.recorder.commit((), notes=notes).leased == {"free"}
+
+
+_ASSIGNED = (
+    ("call", "seq"),
+    ("event", "id"),
+    ("event", "written_by"),
+    ("call_owner", "expires_at"),
+)
+
+
 def content(store: Store) -> dict[str, list[Any]]:
     """Return all rows without the numbers that the server assigns."""
     tables = store.dump()
-    for table, column in (("call", "seq"), ("event", "id"), ("event", "written_by")):
+    for table, column in _ASSIGNED:
         for row in tables[table]:
             del row[column]
     return {table: sorted(rows, key=repr) for table, rows in tables.items()}
@@ -171,8 +231,13 @@ def content(store: Store) -> dict[str, list[Any]]:
 
 @pytest.mark.parametrize(
     "prepare",
-    [partial(after_a_call, count=2), partial(after_a_call, count=MANY_CALLS), within_a_pipeline],
-    ids=["procedure", "columns", "canvas"],
+    [
+        partial(after_a_call, count=2),
+        partial(after_a_call, count=MANY_CALLS),
+        within_a_pipeline,
+        with_long_calls,
+    ],
+    ids=["procedure", "columns", "canvas", "notes"],
 )
 def test_one_statement_writes_the_same_as_a_transaction(
     store: Store,

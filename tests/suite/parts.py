@@ -62,7 +62,6 @@ _WITHOUT_DAEMONS = {
     "tests/acceptance/test_client_local.py",
     "tests/acceptance/test_local_due_time.py",
     "tests/acceptance/test_local_flow.py",
-    "tests/integration/test_embedded_offers.py",
     "tests/integration/test_installed_schema.py",
     "tests/integration/test_library_email.py",
     "tests/integration/test_library_http.py",

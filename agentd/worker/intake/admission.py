@@ -1,6 +1,6 @@
 """Admission: the one step between the arrival of a call and its start.
 
-Every call passes the same rules, whether it was delivered, offered, run as an eager step or queued
+Every call passes the same rules, whether it was delivered, run as an eager step or queued
 in a local run. The first rule that returns a decision ends the check. Rules do no input or output:
 the caller of `admit` commits the calls that ended, and passes those that needed the database to
 `admit` again.

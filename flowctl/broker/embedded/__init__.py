@@ -4,5 +4,5 @@
 operations. `writer` groups writes into transactions, in turn with other processes
 (`base.system.write_lock`); `reader` reads. `sessions` detects dead consumers; `consumers` and
 `delivery_thread` deliver messages. `file` encodes messages; `replies` sends replies directly
-between processes, `offer_sender` and `offer_receiver` the calls for which a sender waits.
+between processes.
 """

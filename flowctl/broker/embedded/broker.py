@@ -33,7 +33,6 @@ from flowctl.broker.embedded import rows as rows
 from flowctl.broker.embedded import sessions
 from flowctl.broker.embedded.delivery_thread import DeliveryThread
 from flowctl.broker.embedded.file import pack
-from flowctl.broker.embedded.offer_sender import OfferSender
 from flowctl.broker.embedded.reader import (
     Reader,
     export,
@@ -88,7 +87,6 @@ class EmbeddedBroker:
             self._path, self._writer, self._reader, self._clock, self._name
         )
         self._reply_sender = ReplySender()
-        self._offers = OfferSender(self._path, self._reader, self._clock)
         self._listener: ReplyListener | None = None
         self._listening = threading.Lock()
 
@@ -115,12 +113,6 @@ class EmbeddedBroker:
         """Like `publish`, without waiting."""
         posted, refused = encode_all(messages, _new_message)
         return self._writer.submit(partial(_post, posted, refused), _publish_timeout(30.0))
-
-    def offer(self, outgoing: Outgoing) -> Outgoing | None:
-        """Give a message directly to its queue's only consumer; return what is left to publish."""
-        if (listener := self._listener) is None or outgoing.message.reply_to != listener.address:
-            return outgoing
-        return self._offers.offer(outgoing, lambda reply: listener.on_replies([reply]))
 
     def block_reason(self) -> str:
         """Return that the disk is almost full, if it is."""
@@ -161,8 +153,7 @@ class EmbeddedBroker:
 
     def send_replies(self, answers: Sequence[Outgoing]) -> None:
         """Send replies to their addresses; those that cannot be delivered at once are lost."""
-        if others := self._delivery.offers.reply(answers):
-            self._reply_sender.send_replies(others)
+        self._reply_sender.send_replies(answers)
 
     def depth(self, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
         """Return the depths of these queues."""
@@ -292,7 +283,6 @@ class EmbeddedBroker:
         self._writer.close()
         self._reader.close()
         self._reply_sender.close()
-        self._offers.close()
         if self._listener is not None:
             self._listener.close()
 

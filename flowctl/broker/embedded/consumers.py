@@ -2,7 +2,7 @@
 
 At the end of each transaction, the writer reserves messages for the subscriptions with room: it
 marks their rows with the session of this object (`sessions.py`). The delivery thread then passes
-the messages to the callbacks. An `Offer` comes directly from a sender, and has no row.
+the messages to the callbacks.
 
 A `Tag` has the present `generation` and the number of the message. When the session is lost, other
 consumers may get its messages. The generation then rises, which makes earlier tags void: their
@@ -17,7 +17,6 @@ from functools import partial
 
 from flowctl.broker.base import Broken, Delivery, QueueSpec, Window
 from flowctl.broker.embedded import queues, rows, sessions
-from flowctl.broker.embedded.offer_receiver import Offer, OfferReceiver
 from flowctl.broker.embedded.rows import ReservedMessage, Transaction
 from flowctl.broker.embedded.writer import Writer
 from flowctl.errors import BrokerUnavailable, FlowError
@@ -48,8 +47,6 @@ class EmbeddedSubscription:
 
         self.may_have_messages = True
         """Whether its queues may hold messages that were not checked yet."""
-        self.is_reserving = False
-        """Whether a transaction reserves messages for it."""
         self.closed = False
         self.calling = threading.RLock()
         """Held while a callback runs, so that none runs after `close`."""
@@ -58,11 +55,6 @@ class EmbeddedSubscription:
     def free(self) -> int:
         """Number of further messages that it may hold."""
         return 0 if self.closed else max(0, self.prefetch - len(self.unacked))
-
-    @property
-    def is_drained(self) -> bool:
-        """Whether it has received all messages of its queues of which it was notified."""
-        return not (self.may_have_messages or self.is_reserving)
 
     def add(self, queues: Iterable[QueueName]) -> None:
         """Consume from these queues as well; missing ones are looked up periodically."""
@@ -101,9 +93,8 @@ class EmbeddedSubscription:
 class Consumers:
     """All consumers of a broker object; they share one session."""
 
-    def __init__(self, writer: Writer, offers: OfferReceiver, wake: Callable[[], None]) -> None:
+    def __init__(self, writer: Writer, wake: Callable[[], None]) -> None:
         self.writer = writer
-        self._offers = offers
         self._wake = wake
         self._lock = threading.RLock()
         self._subscriptions: dict[int, EmbeddedSubscription] = {}
@@ -168,8 +159,9 @@ class Consumers:
     def resize(self, subscription: EmbeddedSubscription, prefetch: int) -> None:
         """Set the prefetch of a subscription."""
         with self._lock:
+            # While it is full, the messages of this process go unnoticed.
+            subscription.may_have_messages |= not subscription.free
             subscription.prefetch = prefetch
-            subscription.may_have_messages = True
         if self._with_room():
             self.writer.submit(_no_op, sync=False)
 
@@ -178,36 +170,24 @@ class Consumers:
     ) -> None:
         """Acknowledge or return those of these deliveries that are not void, without waiting."""
         with self._lock:
-            held = [
+            subscription.may_have_messages |= not subscription.free
+            ids = [
                 number
                 for generation, number in tags
                 if generation == self.generation and number in subscription.unacked
             ]
-            subscription.unacked.difference_update(held)
+            subscription.unacked.difference_update(ids)
             session = self.session
-        ids = self._offers.end(held, is_acknowledged=is_acknowledged)
-        # Offers have no rows, but waiting messages need a transaction that reserves them.
-        if session and (ids or (held and subscription.may_have_messages)):
-            act = rows.remove_done if is_acknowledged else rows.release
-            self.writer.submit(lambda tx: act(tx, session, ids), sync=False)
+        if not (session and ids):
+            return
 
-    def hold(self, offer: Offer) -> EmbeddedSubscription | None:
-        """Accept an offer for a subscription with room; None if it would overtake messages."""
-        with self._lock:
-            if self._undelivered or not self.session or self.is_lost:
-                return None
-            for subscription in self._subscriptions.values():
-                if (
-                    subscription.free
-                    and subscription.is_drained
-                    and offer.queue in subscription.queue_ids.values()
-                ):
-                    subscription.unacked.add(offer.number)
-                    # While it is full, new messages go unnoticed.
-                    subscription.may_have_messages = not subscription.free
-                    self._offers.accept(offer)
-                    return subscription
-        return None
+        work = partial(
+            rows.remove_done if is_acknowledged else rows.release, session=session, ids=ids
+        )
+        if is_acknowledged and not subscription.may_have_messages:
+            self.writer.run_if_idle(work, patience=0.0)
+        else:  # the writer groups the work on a backlog
+            self.writer.submit(work, sync=False)
 
     def close_one(self, subscription: EmbeddedSubscription) -> None:
         """Return the messages of a subscription and remove it."""
@@ -219,7 +199,6 @@ class Consumers:
             ids = list(subscription.unacked)
             subscription.unacked.clear()
             session = self.session
-        ids = self._offers.end(ids, is_acknowledged=False)
         self.writer.call(lambda tx: _close(tx, session, subscription, ids))
 
     def check_all_queues(self) -> bool:
@@ -328,7 +307,6 @@ class Consumers:
             generation = self.generation
             # Before reserving, so that a notification that arrives meanwhile is not lost.
             subscription.may_have_messages = not capacity
-            subscription.is_reserving = True
             self._rotation += 1
         order = self._rotation, subscription.mark_of
         reserved = rows.reserve(tx, self.session, subscription.number, capacity, *order)
@@ -336,7 +314,6 @@ class Consumers:
         if reserved:
             full = len(reserved) == capacity
             tx.after.append(partial(self._add_delivery, subscription, generation, reserved, full))
-        tx.after.append(partial(setattr, subscription, "is_reserving", False))
 
     def _add_delivery(
         self,

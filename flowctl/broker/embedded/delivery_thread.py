@@ -1,6 +1,6 @@
 """The thread that delivers messages of an embedded broker and keeps its session alive.
 
-It sleeps until messages or offers arrive, a delayed message is due, or a second has passed. Each
+It sleeps until messages arrive, a delayed message is due, or a second has passed. Each
 second it checks for dead or hung sessions and for deleted queues and files, so a lost notification
 only causes a delay.
 
@@ -26,7 +26,6 @@ from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.embedded import queues, rows, sessions
 from flowctl.broker.embedded.consumers import Consumers, EmbeddedSubscription
 from flowctl.broker.embedded.file import translate_errors, unpack
-from flowctl.broker.embedded.offer_receiver import Offer, OfferReceiver
 from flowctl.broker.embedded.reader import Reader, read_queues
 from flowctl.broker.embedded.rows import ReservedMessage
 from flowctl.broker.embedded.writer import Writer
@@ -68,8 +67,7 @@ class DeliveryThread:
         self._name = name
 
         self._waker = Waker()
-        self.offers = OfferReceiver(writer, clock)
-        self.consumers = Consumers(writer, self.offers, self.wake)
+        self.consumers = Consumers(writer, self.wake)
         writer.reserve_messages = self.consumers.reserve
 
         self._presence: sessions.Presence | None = None
@@ -126,10 +124,8 @@ class DeliveryThread:
     def _run(self) -> None:
         try:
             while not self._closing:
-                offers = self._sleep()
+                self._sleep()
                 self._deliver()
-                for offer in offers:
-                    self._deliver_offer(offer)
                 if self._clock.monotonic() >= self._next_tick:
                     self._tick()
                 self._process_due()
@@ -140,25 +136,19 @@ class DeliveryThread:
             if not self._closing:
                 self._leave_presence()
 
-    def _sleep(self) -> list[Offer]:
-        """Wait for something to do, and reserve new messages; return the new offers."""
+    def _sleep(self) -> None:
+        """Wait for something to do, and reserve new messages."""
         poller = select.poll()
         poller.register(self._waker, select.POLLIN)
-        for descriptor in self.offers.descriptors():
-            poller.register(descriptor, select.POLLIN)
-
-        # Descriptors are checked in this order, so an offer never arrives without the
-        # notifications of the messages that were published before it.
         notifications = -1
         if self._presence is not None:
             notifications = self._presence.socket.fileno()
             poller.register(notifications, select.POLLIN)
 
-        ready = dict(poller.poll(self._time_left(self.offers.write_due()) * 1000))
+        ready = dict(poller.poll(self._time_left() * 1000))
         # More than one read is rarely needed: the rest ends the next sleep at once.
-        if ready.pop(self._waker.fileno(), None):
+        if self._waker.fileno() in ready:
             self._waker.drain()
-        offers = self.offers.read(ready)
 
         if notifications in ready and self._drain_wakeups():
             self._reserving = threading.get_ident()
@@ -166,10 +156,9 @@ class DeliveryThread:
             self._reserving = 0
             if not has_room:
                 self._check_due()
-        return offers
 
-    def _time_left(self, until: float) -> float:
-        left = min(self._next_tick, until) - self._clock.monotonic()
+    def _time_left(self) -> float:
+        left = self._next_tick - self._clock.monotonic()
         due = self.consumers.due
         if due is not None and self._due_job is None:
             left = min(left, due - self._clock.now().timestamp())
@@ -185,28 +174,11 @@ class DeliveryThread:
     def _deliver(self) -> None:
         flushes = len(self.consumers.flushes)
         for subscription, generation, reserved in self.consumers.take():
-            # A message may repeat an offer. The consumer acknowledges it as a duplicate, so the
-            # offer must be durable.
-            self.offers.write_all()
             self._pass_on(
                 subscription, generation, [_read(generation, message) for message in reserved]
             )
         for _ in range(flushes):
             self.consumers.flushes.popleft().set()
-
-    def _deliver_offer(self, offer: Offer) -> None:
-        generation = self.consumers.generation
-        if (subscription := self.consumers.hold(offer)) is None:
-            self.offers.decline(offer)
-            return
-        delivery = Delivery(
-            tag=(generation, offer.number),
-            queue=offer.queue,
-            message=offer.message,
-            redelivered=False,
-            deliveries=0,
-        )
-        self._pass_on(subscription, generation, [delivery])
 
     def _pass_on(
         self,
@@ -333,7 +305,6 @@ class DeliveryThread:
         self._leave_presence()
         with translate_errors(self._path):
             self._presence = presence = sessions.Presence(self._path)
-        self.offers.open(self._path, presence.id)
         self.consumers.entering = presence.id
         enter = partial(self.consumers.enter, session=presence.id, old=self._old, name=self._name)
         try:
@@ -345,7 +316,6 @@ class DeliveryThread:
         self._renewed_at = self._clock.monotonic()
 
     def _leave_presence(self) -> None:
-        self.offers.close()
         if self._presence is not None:
             self._presence.close()
             self._presence = None

@@ -153,18 +153,6 @@ def insert(tx: Transaction, posted: Sequence[NewMessage]) -> dict[str, str]:
     return refused
 
 
-def insert_held(tx: Transaction, session: int, row: int, queue: QueueRow, new: NewMessage) -> None:
-    """Insert a message that was already delivered to a session, with the ID `row`."""
-    (place,) = tx.take_ids(1)
-    tx.execute(
-        "INSERT INTO message (id, queue, owner, seq, message_id, deliveries, expires_at)"
-        " VALUES (?, ?, ?, ?, ?, 1, ?)",
-        (row, queue.id, session, place, new.message_id, _expiry(tx, queue.spec)),
-    )
-    tx.execute("INSERT INTO content VALUES (?, ?, ?)", (row, new.properties, new.body))
-    tx.count("unacked", queue.id, 1)
-
-
 def reserve(
     tx: Transaction,
     session: int,
@@ -217,6 +205,15 @@ def release_all(tx: Transaction, session: int) -> None:
     """Return all messages of this session."""
     held = tx.execute("SELECT id, queue FROM message WHERE owner = ?", (session,))
     _give_back(tx, held.fetchall())
+
+
+def flag_waiting(tx: Transaction, session: int) -> None:
+    """Count a delivery for the ready messages in the queues of this session, if they have none."""
+    tx.execute(
+        f"UPDATE message SET deliveries = 1 WHERE owner = {READY} AND deliveries = 0"
+        " AND queue IN (SELECT queue FROM consumer WHERE session = ?)",
+        (session,),
+    )
 
 
 def process_due(tx: Transaction) -> None:

@@ -7,24 +7,25 @@ A session locks a file beside the database: the kernel releases the lock when th
 hung process keeps its lock, so there is a lease as well. Sleeping sessions are woken through
 datagram sockets named after them.
 
-Offers (`offer_sender.py`) arrive on a socket beside the lock file, so only users who may write to
-the broker can send them.
+A power cut may undo the last reservations of a session (`writer.py`), whose calls may have run. So
+the locked file names the boot of the machine, and a session of another boot leaves all messages of
+its queues flagged as redelivered.
 """
 
 import fcntl
 import os
 import socket
 import sqlite3
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 import msgspec
 from msgspec import Struct
 
-from flowctl.broker.embedded.rows import Transaction, release_all
-from flowctl.model.addresses import QueueName
+from flowctl.base.clock import boot_id
+from flowctl.broker.embedded.rows import Transaction, flag_waiting, release_all
 from flowctl.model.ids import new_id
 
 LEASE = 10.0
@@ -33,7 +34,6 @@ RENEW = 3.0
 """Seconds between renewals of the lease."""
 _WATCHED = 2
 """How many living sessions each session checks; see `dead_successors`."""
-_OFFERS = ".socket"
 
 
 class KnownSession(Struct, frozen=True, kw_only=True):
@@ -55,6 +55,8 @@ class Presence:
         self._file = lock_file(path, self.id)
         self._lock = os.open(self._file, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
         fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        with suppress(OSError):  # on a full disk; its messages are then flagged needlessly
+            os.write(self._lock, boot_id().encode())
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.socket.setblocking(False)
         self.socket.bind(_address(self.id))
@@ -95,31 +97,6 @@ def sessions_folder(path: Path) -> Path:
 def lock_file(path: Path, session: int) -> Path:
     """Return the path of the file that this session keeps locked."""
     return sessions_folder(path) / f"{session:x}.lock"
-
-
-@contextmanager
-def offer_address(path: Path, session: int) -> Iterator[str]:
-    """Yield a short path of the socket for offers: a socket's address is limited to 107 bytes."""
-    folder = os.open(sessions_folder(path), os.O_PATH | os.O_CLOEXEC)
-    try:
-        yield f"/proc/self/fd/{folder}/{session:x}{_OFFERS}"
-    finally:
-        os.close(folder)
-
-
-def listen_for_offers(path: Path, session: int) -> socket.socket:
-    """Return the listening socket for offers to this session."""
-    listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    try:
-        with offer_address(path, session) as address:
-            listener.bind(address)
-            Path(address).chmod(0o600)
-        listener.listen()
-    except OSError:
-        listener.close()
-        raise
-    listener.setblocking(False)
-    return listener
 
 
 def is_dead(path: Path, session: int) -> bool:
@@ -190,6 +167,8 @@ def leave(tx: Transaction, session: int) -> None:
 def remove_dead(tx: Transaction, path: Path, ids: Sequence[int]) -> None:
     """Return the messages of dead sessions and delete their records."""
     for session in ids:
+        if _has_lost_writes(path, session):
+            flag_waiting(tx, session)
         leave(tx, session)
         tx.after.append(partial(_remove_files, lock_file(path, session)))
 
@@ -230,15 +209,6 @@ def has_work(connection: sqlite3.Connection, session: int) -> bool:
     return row is not None
 
 
-def only_consumer(connection: sqlite3.Connection, queue: QueueName) -> int:
-    """Return the session that consumes a queue; 0 if there is none, or more than one."""
-    rows = connection.execute(
-        "SELECT c.session FROM consumer c JOIN queue q ON q.id = c.queue WHERE q.name = ? LIMIT 2",
-        (queue,),
-    ).fetchall()
-    return int(rows[0][0]) if len(rows) == 1 else 0
-
-
 def sessions_to_wake(tx: Transaction) -> list[int]:
     """Return the other sessions that consume the queues changed by this transaction.
 
@@ -254,8 +224,16 @@ def sessions_to_wake(tx: Transaction) -> list[int]:
     return [row[0] for row in rows.fetchall()]
 
 
+def _has_lost_writes(path: Path, session: int) -> bool:
+    """Return whether a dead session may have ended with its machine."""
+    try:
+        return lock_file(path, session).read_text(errors="replace") != boot_id()
+    except OSError:
+        return True
+
+
 def _remove_files(lock: Path) -> None:
-    lock.with_suffix(_OFFERS).unlink(missing_ok=True)
+    lock.with_suffix(".socket").unlink(missing_ok=True)  # of a session of an earlier release
     lock.unlink(missing_ok=True)
 
 

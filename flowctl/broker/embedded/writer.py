@@ -3,7 +3,7 @@
 Syncing a commit to disk takes longer than its statements, so all jobs that arrive during a commit
 go into the next one. Reservations and acks do not wait for the sync: they survive the death
 of any process, and are synced after at most `SYNC_DELAY` seconds. A power cut may undo them, and
-the messages are redelivered.
+the messages are redelivered, flagged (`sessions.py`).
 
 A job that raises a `FlowError` keeps its changes, for example a publish in which some messages are
 refused. Any other exception rolls the transaction back.
@@ -37,8 +37,8 @@ from flowctl.errors import BrokerUnavailable, FlowError, Unsynced
 
 MAX_JOBS = 64
 """Maximum jobs in one transaction, so that other processes get their turn."""
-SYNC_DELAY = 0.05
-"""Maximum seconds that reservations and acks stay unsynced while more of them arrive."""
+SYNC_DELAY = 1.0
+"""Maximum seconds that reservations and acks stay unsynced."""
 TIMEOUT = 30.0
 """Default timeout of a job in seconds."""
 RETRY_DELAY = 0.5
@@ -126,11 +126,11 @@ class Writer(FileUser):
                 f"embedded broker {self._path} did not answer within {timeout:g} s"
             ) from error
 
-    def run_if_idle(self, work: Callable[[Transaction], object]) -> None:
+    def run_if_idle(self, work: Callable[[Transaction], object], patience: float = BUSY) -> None:
         """Run `work` without a sync, in this thread if the writer is idle.
 
-        That saves two wake-ups.
-        Only for threads of the broker, and for work that may overtake submitted jobs.
+        That saves two wake-ups. Only for work that may overtake submitted jobs. If other processes
+        write for more than `patience` seconds, the work is left to the writer.
         """
         is_idle = self._started and not (self._jobs or self._closing)
         if not is_idle or not self.at_work.acquire(blocking=False):
@@ -142,7 +142,7 @@ class Writer(FileUser):
             job = Job(work, inf, Future(), sync=False)
             _start(job)
             if not self._closing:  # else the file may be closed for good
-                self._commit([job])
+                self._commit([job], patience)
         finally:
             self.at_work.release()
 
@@ -203,11 +203,11 @@ class Writer(FileUser):
             jobs = [self._jobs.popleft() for _ in range(min(MAX_JOBS, len(self._jobs)))]
         return [job for job in jobs if job.future.running() or _start(job)]
 
-    def _commit(self, jobs: list[Job]) -> None:
+    def _commit(self, jobs: list[Job], patience: float = BUSY) -> None:
         self._current = jobs
         try:
             with translate_errors(self._path):
-                self._transact(jobs)
+                self._transact(jobs, patience)
         except BrokerUnavailable as error:
             self._give_up(jobs, error)
             return
@@ -218,9 +218,9 @@ class Writer(FileUser):
         for job in jobs:
             job.complete()
 
-    def _transact(self, jobs: list[Job]) -> None:
+    def _transact(self, jobs: list[Job], patience: float) -> None:
         self._doing = None
-        self._gate.enter(BUSY)
+        self._gate.enter(patience)
         try:
             tx, waiting = self._write(jobs)
         finally:

@@ -157,10 +157,6 @@ class RabbitBroker:
         """Like `publish`, without waiting: the future gets the result or error."""
         return self._submit(messages, PUBLISH)
 
-    def offer(self, outgoing: Outgoing) -> Outgoing | None:
-        """Return the message: RabbitMQ delivers only what was published."""
-        return outgoing
-
     def block_reason(self) -> str:
         """Return the alarm that keeps the broker from accepting messages; empty if none does."""
         self._check_open()

@@ -1,8 +1,7 @@
 """Publishes the messages of a sender to the queue of a socket, in confirmed batches.
 
 An error reports the `SendOutcome` of each message: the broker has confirmed the message, may have
-received it, or has not. `Broker.offer` gives a message directly to a consumer, which is faster than
-the queue.
+received it, or has not.
 """
 
 import copy
@@ -65,13 +64,11 @@ def publish(
     *,
     delay: float = 0.0,
     meanwhile: Callable[[], object] | None = None,
-    may_be_offered: bool = False,
 ) -> None:
     """Send messages, and return when they are durable.
 
     `meanwhile` is called before waiting for that, and returns whether the reply has arrived. With a
-    `delay` in seconds, the messages wait in the database. If a message `may_be_offered` to its
-    consumer, this also returns when its outcome is recorded.
+    `delay` in seconds, the messages wait in the database.
 
     Raises:
         PublishFailed: the queue refused some. This and all other errors have the `outcomes` of the
@@ -79,9 +76,7 @@ def publish(
     """
     with sending(control, len(made)):
         try:
-            _publish_with_tags(
-                control, socket, _with_sender(control, made), delay, meanwhile, may_be_offered
-            )
+            _publish_with_tags(control, socket, _with_sender(control, made), delay, meanwhile)
         except FlowError as error:
             error.note_send([message.id for message in made])
             raise
@@ -150,12 +145,11 @@ def _publish_with_tags(
     messages: Sequence[Message],
     delay: float,
     meanwhile: Callable[[], object] | None,
-    may_be_offered: bool,
 ) -> None:
     control.may_send(socket.network, socket.name)
     _prepare_urgency(control, socket, messages)
     if not (messages and (messages[0].tags or socket.spec.tags)):
-        _deliver(control, socket, messages, delay, meanwhile, may_be_offered)
+        _deliver(control, socket, messages, delay, meanwhile)
         return
 
     size = len(messages) if delay else _TAGGED_AT_ONCE  # timers are stored all or none
@@ -164,7 +158,7 @@ def _publish_with_tags(
             with tags.recording(
                 control, socket, messages[start : start + size], delay, meanwhile
             ) as batch:
-                _deliver(control, socket, batch, delay, meanwhile, may_be_offered)
+                _deliver(control, socket, batch, delay, meanwhile)
         except FlowError as error:
             error.accepted = (*(message.id for message in messages[:start]), *error.accepted)
             raise
@@ -176,7 +170,6 @@ def _deliver(
     messages: Sequence[Message],
     delay: float,
     meanwhile: Callable[[], object] | None,
-    may_be_offered: bool,
 ) -> None:
     """Store delayed messages, or publish others; an error reports which were accepted."""
     outgoing = [Outgoing(queue=socket.queue, message=message, delay=delay) for message in messages]
@@ -184,14 +177,10 @@ def _deliver(
         _set_timers(control, outgoing)
         return
 
-    outgoing = _offer(control, outgoing) if may_be_offered else outgoing
     if not outgoing:
         return
 
     progress = _Progress(control)
-    if may_be_offered and outgoing[0].message.again:  # its consumer may have got it
-        progress.unconfirmed.add(outgoing[0].message.id)
-
     try:
         _publish_all(control, socket, outgoing, progress, meanwhile)
     except FlowError as error:
@@ -262,14 +251,6 @@ def _set_timers(control: Control, outgoing: Sequence[Outgoing]) -> None:
     except StateDenied:
         _refuse_without_right(control, network_of(outgoing[0].queue))
         raise
-
-
-def _offer(control: Control, outgoing: list[Outgoing]) -> list[Outgoing]:
-    """Offer a single message to its consumer; return what is left to publish."""
-    if len(outgoing) != 1:
-        return outgoing
-    left = control.broker.offer(outgoing[0])
-    return [] if left is None else [left]
 
 
 def _refuse_without_right(control: Control, network: str) -> None:

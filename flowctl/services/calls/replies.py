@@ -347,7 +347,7 @@ class Requester(ProcessBound):
 
         `ids` is as for `calls.messages`. `times` is filled in until the reply arrives.
         A thread that `will_wait` for the outcome of a short call wakes up once, not also for the
-        confirm. Its call may be offered and then repeated, so the processor must record all calls.
+        confirm.
 
         Raises:
             PublishFailed: the queue refused some.
@@ -399,8 +399,6 @@ class Requester(ProcessBound):
                 calls.publish_restarts(self._control, socket, to_send, stored),
                 delay=options.delay,
                 meanwhile=meanwhile,
-                may_be_offered=will_wait
-                and not socket.spec.stream,  # its first reply is no outcome
             )
         if times is not None:
             times.confirmed = self._control.clock.monotonic()

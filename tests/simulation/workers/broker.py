@@ -20,7 +20,6 @@ from flowctl.broker.embedded import file, reader, rows, sessions
 from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.broker.embedded.consumers import Consumers, EmbeddedSubscription, Tag
 from flowctl.broker.embedded.delivery_thread import _read
-from flowctl.broker.embedded.offer_receiver import OfferReceiver
 from flowctl.broker.embedded.rows import Transaction
 from flowctl.broker.embedded.writer import Job, _do
 from flowctl.model.addresses import QueueName, is_dead, is_trash
@@ -158,7 +157,8 @@ class _Writer:
             self._write()
         return job.future
 
-    run_if_idle = submit
+    def run_if_idle(self, work: Work, patience: float = inf) -> None:
+        self.submit(work, patience)
 
     def call(self, work: Work, _timeout: float = inf) -> Any:
         future = self.submit(work)
@@ -198,9 +198,8 @@ class _Delivery:
     def __init__(self, shared: BrokerFile, writer: _Writer, process: Process | None) -> None:
         self._shared = shared
         self._is_notified = False
-        offers = OfferReceiver(writer, shared.threads.clock)
         kind = _BlockingConsumers if shared.hides_deliveries else Consumers
-        self.consumers = kind(writer, offers, lambda: self._thread.wake())
+        self.consumers = kind(writer, lambda: self._thread.wake())
         self.consumers.wait_for_delivery = self._deliver
         if process:
             self._thread = shared.threads.start(process, self._deliver)

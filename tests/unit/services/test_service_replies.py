@@ -56,15 +56,6 @@ def test_reply_ends_the_wait_without_reading_the_record(control: Control) -> Non
     assert outcomes(control, pending.ids) == {}
 
 
-def test_a_repeated_offer_keeps_its_flag_when_its_queue_is_declared_again(
-    control: Control, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    control.broker.delete(SOCKET.queue)
-    monkeypatch.setattr(control.broker, "offer", lambda outgoing: outgoing.as_repeat())
-    Requester(control).send(SOCKET, [calls.json_payload("1")], will_wait=True)
-    assert [message.again for message in control.broker.peek(SOCKET.queue)] == [True]
-
-
 def test_a_sender_that_waits_for_the_reply_first_still_learns_of_a_refusal(
     control: Control,
 ) -> None:

@@ -47,7 +47,9 @@ class Intake:
         triage = Mock(separate={SOCKET.name}, blocked={})
         partitions = PartitionIntake()
         partitions.has_loaded = True
-        self.control = PrefetchControl(sides, self.admission, triage, self._consumer, partitions)
+        self.control = PrefetchControl(
+            sides, self.admission, triage, self._consumer, partitions, []
+        )
 
     def start(self, call: ActiveCall) -> bool:
         if is_free := not self.running:
@@ -62,7 +64,7 @@ class Intake:
         return starts
 
     def windows(self) -> Windows:
-        self.control.apply(None, [], Mock(), accepts=True, most=1000)
+        self.control.apply(None, Mock(), accepts=True, most=1000)
         return self._consumer.set_prefetch.call_args.args[0]
 
 

@@ -10,10 +10,11 @@ import pytest
 
 from agentd.worker.commit.commits import Commit, CommitterCallbacks
 from agentd.worker.commit.committer import Committer
+from agentd.worker.commit.long_calls import CallToNote
 from flowctl.base.clock import SystemClock
 from flowctl.errors import StateUnavailable
 from flowctl.model.calls.calls import Event as LogLine
-from flowctl.model.calls.commits import Committed, Finished
+from flowctl.model.calls.commits import CallNotes, Committed, Finished
 from flowctl.model.calls.messages import Outgoing
 from tests.support.flows import NOW, item, route
 from tests.support.stores import finished_commit
@@ -27,6 +28,7 @@ class Traffic:
 
     def __init__(self) -> None:
         self.batches: list[list[str]] = []
+        self.notes: list[CallNotes | None] = []
         self.is_away, self.attempted = False, Event()
         self.reported: SimpleQueue[LogLine] = SimpleQueue()
 
@@ -37,9 +39,18 @@ class Traffic:
         for event in events:
             self.reported.put(event)
 
-    def commit(self, batch: Sequence[Finished], *, sent: Sequence[Outgoing]) -> Committed:
+    def commit(
+        self,
+        batch: Sequence[Finished],
+        *,
+        sent: Sequence[Outgoing] = (),
+        notes: CallNotes | None = None,
+    ) -> Committed:
         self.batches.append([finished.call.id for finished in batch])
-        return Committed({outcome.call.id for outcome in batch})
+        self.notes.append(notes)
+        return Committed(
+            {outcome.call.id for outcome in batch}, leased={*notes.leased} if notes else set()
+        )
 
 
 @pytest.fixture
@@ -96,6 +107,21 @@ def test_urgent_commit_includes_delayed_records(
     keeper.commit([outcome("c")])
     assert done.wait(TIMEOUT)
     assert traffic.batches == [["a", "b", "c"]]
+
+
+def test_a_long_call_takes_no_commit_of_its_own(
+    keeper: Committer, traffic: Traffic, done: Event
+) -> None:
+    keeper.commit([outcome("a")], AGES, [CallToNote("long")])
+    assert done.wait(TIMEOUT)
+    keeper.commit([outcome("long")])
+    keeper.stop(TIMEOUT)
+
+    assert traffic.batches == [["a"], ["long"]]
+    assert [(notes.leased, notes.released) for notes in traffic.notes] == [
+        (["long"], []),
+        ([], ["long"]),
+    ]
 
 
 def test_delayed_records_are_committed_in_time(

@@ -115,7 +115,7 @@ def test_a_resent_message_waits_once_for_the_worker_of_its_original(store: Store
     duplicates = worker(store, "w1", has_peers=True)
     resent = item(route(), call_id="c1", again=True, resent=True)
     assert duplicates.judge([resent]).elsewhere == [resent]
-    assert not duplicates.has_leases
+    assert store.dump()["call_owner"] == []
     (later,) = duplicates.delayed_copies([resent])
     assert (later.delay, later.message.again, later.message.resent) == (UNSEEN, True, False)
 

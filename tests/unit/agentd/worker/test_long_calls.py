@@ -4,7 +4,14 @@ import dataclasses
 
 from msgspec.structs import replace
 
-from agentd.worker.commit.long_calls import CLAIMED_AFTER, SHOWN_AFTER, LongCalls
+from agentd.worker.commit.duplicates import UNSEEN
+from agentd.worker.commit.long_calls import (
+    CLAIMED_AFTER,
+    SHOWN_AFTER,
+    WAITS_FOR_COMMIT,
+    CallToNote,
+    LongCalls,
+)
 from flowctl.base.clock import SystemClock
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.states import CallStatus
@@ -13,27 +20,40 @@ from tests.support.flows import NOW, item, route
 
 
 def test_short_calls_are_recorded_only_at_their_end() -> None:
-    made = item(route())
+    long_calls, made = LongCalls("w", SystemClock()), item(route())
     made.start(100.0, NOW)
-    assert LongCalls("w", SystemClock()).due([made], 100.0 + SHOWN_AFTER) == ([], [])
+    assert long_calls.notes([made], 101.0) == []
+    assert long_calls.notes_from == 100.0 + SHOWN_AFTER
+    assert SHOWN_AFTER + WAITS_FOR_COMMIT <= UNSEEN / 2
 
 
 def test_a_call_of_seconds_is_shown_once() -> None:
-    ledger, made = LongCalls("w", SystemClock()), item(route())
+    long_calls, made = LongCalls("w", SystemClock()), item(route())
     made.start(100.0, NOW)
-    begun, claims = ledger.due([made], 101.5)
-    assert ([c.status for c in begun], claims) == ([CallStatus.RUNNING], [])
-    assert ledger.due([made], 102.0) == ([], [])
+    assert [note.record.status for note in long_calls.notes([made], 101.5)] == [CallStatus.RUNNING]
+    assert long_calls.claims([made], 101.5) == []
+    assert long_calls.notes([made], 102.0) == []
+    assert long_calls.notes_from == 102.0 + SHOWN_AFTER
+
+
+def test_a_waiting_call_is_leased_only_if_other_workers_may_receive_a_copy() -> None:
+    long_calls, waiting = LongCalls("w", SystemClock()), item(route())
+    waiting.delivered = 100.0
+    assert long_calls.notes([], 101.5) == []
+    assert long_calls.notes([], 101.1, [waiting]) == []
+    assert long_calls.notes_from == 100.0 + SHOWN_AFTER
+    assert long_calls.notes([], 101.5, [waiting]) == [CallToNote(waiting.message.id)]
 
 
 def test_a_long_call_is_claimed_once_with_its_message_and_queue() -> None:
     ledger, made = LongCalls("w", SystemClock()), item(route())
     made.start(100.0, NOW)
-    _, claims = ledger.due([made], 101.0 + CLAIMED_AFTER)
+    ledger.notes([made], 101.0 + CLAIMED_AFTER)
+    claims = ledger.claims([made], 101.0 + CLAIMED_AFTER)
     ((claimed, claim),) = claims
     assert claimed is made
     assert (claim.call_id, claim.queue, claim.worker) == ("c1", "shop.parse.rows", "w")
-    assert ledger.due([made], 102.0 + CLAIMED_AFTER) == ([], [])
+    assert ledger.claims([made], 102.0 + CLAIMED_AFTER) == []
 
 
 def test_a_check_of_beat_is_shown_only_if_it_is_stuck() -> None:
@@ -42,7 +62,7 @@ def test_a_check_of_beat_is_shown_only_if_it_is_stuck() -> None:
     check = item(dataclasses.replace(checking, socket=socket))
     check.start(100.0, NOW)
     long_calls = LongCalls("w", SystemClock())
-    assert [len(long_calls.due([check], now)[0]) for now in (109.0, 131.0)] == [0, 1]
+    assert [len(long_calls.notes([check], now)) for now in (109.0, 131.0)] == [0, 1]
 
 
 def test_a_call_that_blocks_a_return_is_shown_and_claimed_at_once() -> None:
@@ -51,6 +71,6 @@ def test_a_call_that_blocks_a_return_is_shown_and_claimed_at_once() -> None:
 
     begun, claims = long_calls.claim_now([running, waiting])
 
-    assert ([record.status for record in begun], len(claims)) == ([CallStatus.RUNNING], 1)
+    assert ([note.record.status for note in begun], len(claims)) == ([CallStatus.RUNNING], 1)
     assert claims[0][0] is running
     assert long_calls.claim_now([running]) == ([], [])
