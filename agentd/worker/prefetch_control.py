@@ -103,15 +103,16 @@ class PrefetchControl:
         """Return whether the prefetch depends on the calls that are here now."""
         stable = self._sides.stable
         slots = self.holding.slots
-        if self._is_limited or not has_room(len(self._in_flight), slots) or stable.slots() != slots:
-            return True
-
-        admission = self._admission
-        is_shared = self._consumer.has_lanes or self._triage.separate or admission.has_partitions
-        has_rates = admission.rate.per_second or admission.slow_rates.all
-        if is_shared or has_rates or admission.waiting:
+        if self._is_limited or not self._has_room(slots) or stable.slots() != slots:
             return True
         return not stays_singly(self.holding, stable.recent)
+
+    def _has_room(self, slots: int) -> bool:
+        """Return whether slots are free, and no lane or rate takes its limit from the calls."""
+        admission = self._admission
+        has_lanes = self._consumer.has_lanes or self._triage.separate or admission.has_partitions
+        has_rates = admission.rate.per_second or admission.slow_rates.all
+        return has_room(len(self._in_flight), slots) and not (has_lanes or has_rates)
 
     def apply(
         self,
@@ -206,7 +207,7 @@ class PrefetchControl:
             waiting=max(starts, default=0),
             waiting_since=min((call.delivered for call in waiting), default=inf),
             shared_mean=shared_mean if stable.pool.limit else None,
-            has_room=has_room(len(self._in_flight), slots),
+            has_room=self._has_room(slots),
         )
 
         holding = decide(load, stable.recent, self.holding)

@@ -68,6 +68,28 @@ def short_lease(monkeypatch: pytest.MonkeyPatch) -> str:
     return "6.0"
 
 
+@pytest.mark.slow
+def test_waiting_messages_count_as_redelivered_after_a_power_cut(
+    broker: EmbeddedBroker, path: Path
+) -> None:
+    """The reservation of any of them may have been undone."""
+    broker.declare([QueueSpec(name="other")])
+    publish(broker, "q", 3)
+    publish(broker, "other", 1)
+    program = Program("hold", f"embedded:///{path}", "q", "1")
+    try:
+        program.wait_lines("got", 1)
+    finally:
+        program.kill()
+    (lock,) = sessions.sessions_folder(path).glob("*.lock")
+    lock.write_text("an earlier boot")
+
+    for queue, flags in (("q", [True] * 3), ("other", [False])):
+        with consume_into_inbox(broker, queue) as inbox:
+            inbox.wait(len(flags))
+        assert [delivery.redelivered for delivery in inbox.all] == flags
+
+
 def test_only_the_owner_can_read_the_file(broker: EmbeddedBroker, path: Path) -> None:
     with consume_into_inbox(broker, "q"):
         publish(broker, "q", 1)

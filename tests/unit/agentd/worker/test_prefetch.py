@@ -17,7 +17,9 @@ from agentd.worker.intake.prefetch import (
     Holding,
     Load,
     decide,
+    has_room,
     is_outdated,
+    stays_singly,
 )
 from tests.bench.ordinary.ledger import Call, busy_share, idle_share
 
@@ -83,7 +85,8 @@ class Simulation:
             running = Call(0, call.sent, self.now, self.now + call.end, worker.number)
             self._at(running.end, self._end, worker, running)
 
-        if is_outdated(worker.holding, worker.recent, worker.counted):
+        is_settled = has_room(worker.unacked, SLOTS) and stays_singly(worker.holding, worker.recent)
+        if is_outdated(worker.holding, worker.recent, worker.counted) and not is_settled:
             self._decide(worker)
 
     def _end(self, worker: SimulatedWorker, call: Call) -> None:
@@ -102,7 +105,14 @@ class Simulation:
 
     def _decide(self, worker: SimulatedWorker) -> None:
         since = worker.waiting[0][0] if worker.waiting else inf
-        load = Load(self.now, SLOTS, worker.started, len(worker.waiting), since)
+        load = Load(
+            self.now,
+            SLOTS,
+            worker.started,
+            len(worker.waiting),
+            since,
+            has_room=has_room(worker.unacked, SLOTS),
+        )
         holding = worker.holding = decide(load, worker.recent, worker.holding)
         worker.counted = worker.recent.count
         self.largest_prefetch = max(self.largest_prefetch, holding.calls)
@@ -187,6 +197,18 @@ def test_spare_calls_follow_the_recent_calls(
 ) -> None:
     holding = holding_after(seconds, ended)
     assert (holding.spare, holding.singly) == (pytest.approx(spare, rel=0.01), singly)
+
+
+@pytest.mark.parametrize("ended", [0, 3, 8, 40, 200])
+@pytest.mark.parametrize("seconds", [0.0, 0.02, 0.04, 0.3, 2.0])
+def test_a_worker_with_room_skips_only_decisions_without_effect(seconds: float, ended: int) -> None:
+    recent = RecentEnds()
+    recent.add([seconds] * ended, now=100.0)
+    before = Holding(SLOTS)
+
+    holding = holding_after(seconds, ended, before, has_room=True)
+    is_unchanged = (holding.calls, holding.singly, holding.review_at) == (SLOTS, True, inf)
+    assert stays_singly(before, recent) == is_unchanged
 
 
 def test_the_prefetch_has_a_limit_and_ignores_small_changes() -> None:

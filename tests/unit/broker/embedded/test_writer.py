@@ -3,11 +3,14 @@
 import os
 import threading
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from flowctl.base.clock import SystemClock
+from flowctl.base.system.write_lock import Gate
+from flowctl.broker.embedded.sessions import sessions_folder
 from flowctl.broker.embedded.writer import Writer
 from flowctl.errors import BrokerUnavailable
 from tests.support.cluster import until
@@ -33,7 +36,8 @@ def disk(monkeypatch: pytest.MonkeyPatch) -> Disk:
 
 
 @pytest.fixture
-def writer(tmp_path: Path, disk: Disk) -> Iterator[Writer]:
+def writer(tmp_path: Path, disk: Disk, monkeypatch: pytest.MonkeyPatch) -> Iterator[Writer]:
+    monkeypatch.setattr("flowctl.broker.embedded.writer.SYNC_DELAY", 0.05)
     made = Writer(tmp_path / "broker.db", SystemClock(), "test")
     yield made
     made.close()
@@ -72,6 +76,19 @@ def test_a_busy_writer_does_the_work_itself_afterwards(writer: Writer) -> None:
     writer.run_if_idle(lambda _tx: done.set())
     assert not done.is_set()
     go_on.set()
+    assert done.wait(TIMEOUT)
+
+
+def test_a_caller_without_patience_leaves_its_work_to_the_writer(
+    writer: Writer, tmp_path: Path
+) -> None:
+    writer.call(lambda _tx: None)
+    done = threading.Event()
+    with closing(Gate(sessions_folder(tmp_path / "broker.db"))) as other_process:
+        other_process.enter(TIMEOUT)
+        writer.run_if_idle(lambda _tx: done.set(), patience=0.0)
+        assert not done.is_set()
+        other_process.leave()
     assert done.wait(TIMEOUT)
 
 
