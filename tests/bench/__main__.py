@@ -22,7 +22,7 @@ from tests.bench.run import run
 from tests.bench.tables import all_tables
 
 TITLES = {
-    "goals": "Goals", "spread": "Beside other task queues", "servers": "The servers alone",
+    "goals": "Goals", "everyday": "An everyday load", "spread": "Beside other task queues", "servers": "The servers alone",
     "hops": "Beside all others", "fairness": "Fairness and growth", "canvases": "Canvases",
     "computing": "Calls that compute", "bulk": "Many messages at once",
     "guarantees": "Guarantees", "alone": "flowctl alone", "idle": "Idle", "start": "Start",

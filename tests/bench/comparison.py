@@ -56,7 +56,13 @@ LOADS = {
         Quantity("chain of 100 calls, s", "deep"),
     ),
 }
+EVERYDAY_SYSTEMS = {name: SYSTEMS[name] for name in (OURS, EMBEDDED, CELERY_REDIS)}
+EVERYDAY_QUANTITIES = (
+    Quantity("everyday load: all CPU time per call, ms", "cpu"),
+    Quantity("the same app while idle: ms per minute", "idle cpu"),
+)
 README_ROWS = (
+    *(("everyday", quantity) for quantity in EVERYDAY_QUANTITIES),
     ("headline", Quantity("one call and its result, ms", "trip")),
     ("headline", Quantity("CPU time of workers per call, ms", "cpu")),
     ("headline", Quantity("CPU time of servers per call, ms", "cpu of servers")),
@@ -121,6 +127,14 @@ def overview(figures: Figures) -> str:
     without_rounds = Figures(figures.values, figures.failures)
     rows = [_row(without_rounds, part, quantity, SYSTEMS) for part, quantity in README_ROWS]
     return markdown_table(list(filter(None, rows)), ["", *SYSTEMS.values()])
+
+
+def everyday_load(figures: Figures) -> str:
+    """flowctl beside Celery, with many tasks and a few calls a second."""
+    rows = [
+        _row(figures, "everyday", quantity, EVERYDAY_SYSTEMS) for quantity in EVERYDAY_QUANTITIES
+    ]
+    return markdown_table(list(filter(None, rows)), ["", *EVERYDAY_SYSTEMS.values()])
 
 
 def headline(figures: Figures) -> str:

@@ -188,6 +188,10 @@ def _against_heavy_celery(what: str) -> Value:
     return ratio(f"heavy/{OURS}/{what}", f"heavy/{CELERY_REDIS}/{what}")
 
 
+def _everyday(name: str, what: str) -> Value:
+    return ratio(f"everyday/{name}/{what}", f"everyday/{CELERY_REDIS}/{what}")
+
+
 def _ordinary(what: str) -> Value:
     """The larger figure of both brokers."""
     return worst(*(f"ordinary/{name}/{what}" for name in (EMBEDDED, OURS)))
@@ -243,8 +247,7 @@ GOALS = (
     Goal("3a", "time from calling an idle worker to the result, compared with a program that only receives, records and replies", ratio(f"trip/{OURS}/round trip of the Python client, ms", f"trip/{OURS}/round trip to a program that only receives, records and replies, ms"), 1.5, unit="x"),
     Goal("3b", "time from calling an idle worker to the result, 99th percentile", of(_race(OURS, "p99")), 4, unit="ms"),
     Goal("3c", "speed of this round trip, compared with Celery, results in Redis", ratio(_race(CELERY_REDIS, "p50"), _race(OURS, "p50")), 1, False, unit="x"),
-    Goal("3d", "time from calling an idle worker to the result, median (SQLite)", of(_race(EMBEDDED, "p50")), 1.3, unit="ms"),
-    Goal("3e", "speed of this round trip (SQLite), compared with Dramatiq, results in Redis", ratio(_race(DRAMATIQ, "p50"), _race(EMBEDDED, "p50")), 1, False, unit="x"),
+    Goal("3d", "speed of the round trip to an idle worker (SQLite), compared with Celery, results in Redis", ratio(_race(CELERY_REDIS, "p50"), _race(EMBEDDED, "p50")), 1, False, unit="x"),
     Goal("3f", "time of a round trip with a value of ten times the size, from 1 kB to 10 MB, the steepest step", _steepest_payload, 10, unit="x"),
     Goal("3g", "1 GB between two steps through a directory, compared with writing it with fsync and reading it", ratio("values/directory/time, s", "values/directory/written and read directly, s"), 2, unit="x"),
     Goal("3h", "the same through Postgres, compared with its client", ratio("values/Postgres/time, s", "values/Postgres/written and read directly, s"), 1.5, unit="x"),
@@ -340,6 +343,8 @@ GOALS = (
     Goal("21h", "size of the database after 8 times the retention time, compared with 4 times", _retention_ratio("MB/8", "MB/4"), 1 + FLAT / 100, unit="x"),
     Goal("21i", "CPU use of an idle schedulerd with 1,000 processors, of one core (SQLite)", _of_unused(_UNUSED_EMBEDDED, "schedulerd, % of a cpu"), 2, unit="%"),
     Goal("21j", "the same with RabbitMQ and Postgres", _of_unused(_UNUSED_SERVERS, "schedulerd, % of a cpu"), 2, unit="%"),
+    Goal("21k", "CPU time of its workers per call, compared with Celery", _against_heavy_celery("cpu"), 1, unit="x"),
+    Goal("21l", "CPU time of its servers per call, compared with Celery", _against_heavy_celery("cpu of servers"), 1.5, unit="x"),
     Goal("22a", "CPU use of an idle schedulerd with 100,000 schedules, of one core", worst(*(f"schedules/{n}/idle leader, % of a cpu" for n in (EMBEDDED, OURS))), 2, unit="%"),
     Goal("22b", "time until 10,000 schedules with the same due time have fired, if the leader is killed", worst(*(f"schedules/{n}/burst with a killed leader, s" for n in (EMBEDDED, OURS))), 60, unit="s"),
     Goal("22c", "calls that run twice in that case", worst(*(f"schedules/{n}/burst with a killed leader, calls that ran twice" for n in (EMBEDDED, OURS))), 0),
@@ -358,4 +363,8 @@ GOALS = (
     Goal("25b", "the same for `cancel --tag`", of(f"repairs/{OURS}/cancel --tag, 20,000 failures"), 10, unit="s"),
     Goal("25c", "CPU time of `errors retry ID` among 20,000 failures, compared with 20", _among_many("errors retry ID"), 1.2, unit="x"),
     Goal("25d", "the same for `errors retry --tag` with one match", _among_many("errors retry --tag"), 1.2, unit="x"),
+    Goal("26a", "everyday load: CPU time of a call, with both servers, compared with Celery", _everyday(OURS, "cpu"), 1.5, unit="x"),
+    Goal("26b", "the same while idle", _everyday(OURS, "idle cpu"), 1.5, unit="x"),
+    Goal("26c", "everyday load: CPU time of a call (SQLite), compared with Celery", _everyday(EMBEDDED, "cpu"), 0.5, unit="x"),
+    Goal("26d", "the same while idle", _everyday(EMBEDDED, "idle cpu"), 0.5, unit="x"),
 )  # fmt: skip

@@ -3,7 +3,7 @@
 from typing import Any
 
 PARTS_OF_TABLE = {
-    "main": ("headline", "compositions", "heavy"),
+    "main": ("everyday", "headline", "compositions", "heavy"),
     "spread": ("headline",),
     "servers": ("headline",),
     "further": ("race",),

@@ -15,6 +15,7 @@ from tests.bench import (
     containers,
     editing,
     endurance,
+    everyday,
     heavy,
     hops,
     idle,
@@ -72,6 +73,12 @@ def _unused(name: str) -> Part:
 
 
 _PUBLISHED = {
+    "everyday": Part(
+        everyday.measure,
+        "40 tasks and a few calls a second, beside Celery",
+        limit=3600.0,
+        method=everyday.METHOD,
+    ),
     "headline": Part(
         headline.measure, "the table of the README", limit=3600.0, method=headline.METHOD
     ),

@@ -81,6 +81,7 @@ def _complete_tables(record: dict[str, Any]) -> dict[str, str]:
     return {
         "machine": machine(record),
         "main": comparison.overview(figures),
+        "everyday": comparison.everyday_load(figures),
         "spread": comparison.headline(figures),
         "compositions": comparison.returned_compositions(figures),
         "heavy": comparison.heavy_application(figures),

@@ -10,7 +10,7 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from tests.bench.cluster import REAL_TIME, Cluster
 from tests.bench.names import CELERY_REDIS, DRAMATIQ_PROCESSES, EMBEDDED, OURS
@@ -25,7 +25,7 @@ from tests.servers.redis import RedisServer
 from tests.support.cluster import until
 
 PROCESSES = 4
-"""Executors of each worker."""
+"""Executors of each worker, by default."""
 _PEERS = {CELERY_REDIS: "celery", DRAMATIQ_PROCESSES: "dramatiq"}
 _APP = "ordinary_on_flowctl"
 _TASK = """
@@ -34,6 +34,12 @@ _TASK = """
 def task{number}(call: tuple[float, float | None]) -> None:
     ordinary_work.run({number}, *call)
 """
+
+
+class _Size(NamedTuple):
+    workers: int
+    processes: int
+    tasks: int
 
 
 @dataclass
@@ -46,11 +52,12 @@ class System:
     """Runs the sending program with the file of its sends."""
     deliveries: Callable[[], int]
     """Returns the broker's count of deliveries; only the difference of two counts has a meaning."""
+    processes: int = PROCESSES
     sent: int = 0
 
     @property
     def executors(self) -> int:
-        return self.workers * PROCESSES
+        return self.workers * self.processes
 
     def run(self, *sends: Send, unfinished: int = 0) -> list[Call]:
         """Send calls, and return those that end until at most `unfinished` of all calls are left."""
@@ -80,25 +87,26 @@ class System:
 
 
 @contextmanager
-def running(name: str, *, workers: int, tasks: int) -> Iterator[System]:
+def running(name: str, *, workers: int, tasks: int, processes: int = PROCESSES) -> Iterator[System]:
     """Run a system during the block, which begins when each executor has run a call."""
     with ExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         start = _start_peer if name in _PEERS else _start_flowctl
-        system = start(stack, name, Marks(home / "ledger"), workers, tasks)
+        system = start(stack, name, Marks(home / "ledger"), _Size(workers, processes, tasks))
 
         def has_used_all_executors() -> bool:
             calls = system.run(Send(0, 0, [0.5] * 2 * system.executors))
             used = {call.worker for call in calls}, {call.executor for call in calls}
             return tuple(map(len, used)) == (workers, system.executors)
 
-        until(has_used_all_executors, f"{workers} workers of {PROCESSES} processes run calls")
+        until(has_used_all_executors, f"{workers} workers of {processes} processes run calls")
         yield system
 
 
-def _start_flowctl(stack: ExitStack, name: str, marks: Marks, workers: int, tasks: int) -> System:
+def _start_flowctl(stack: ExitStack, name: str, marks: Marks, size: _Size) -> System:
+    workers, processes, tasks = size
     home = marks.path.parent
-    new_cluster = partial(Cluster, home / "cluster", agents=workers, slots=PROCESSES, env=REAL_TIME)
+    new_cluster = partial(Cluster, home / "cluster", agents=workers, slots=processes, env=REAL_TIME)
     if name == EMBEDDED:
         cluster = new_cluster()
         deliveries = partial(_embedded_deliveries, cluster.settings.paths.data / "broker.db")
@@ -111,7 +119,7 @@ def _start_flowctl(stack: ExitStack, name: str, marks: Marks, workers: int, task
         cluster = new_cluster(state=postgres.database(), broker=rabbit.url)
         deliveries = partial(_rabbit_deliveries, rabbit)
 
-    env = {"RACE_MARKS": str(marks.path), "RACE_CONCURRENCY": str(workers * PROCESSES)}
+    env = {"RACE_MARKS": str(marks.path), "RACE_CONCURRENCY": str(workers * processes)}
     project = Project(home / "project", (f"{_APP}.py", "ordinary_work.py"), cluster.env | env)
     with (project.folder / f"{_APP}.py").open("a") as module:
         module.writelines(_TASK.format(number=number) for number in range(tasks))
@@ -120,19 +128,20 @@ def _start_flowctl(stack: ExitStack, name: str, marks: Marks, workers: int, task
     project.run(sys.executable, "-m", "flowctl", "apply", f"{_APP}:app", "-y", "--wait")
 
     sender = partial(project.run, sys.executable, "-c", f"import {_APP}; {_APP}.main()")
-    return System(marks.path, workers, sender, deliveries)
+    return System(marks.path, workers, sender, deliveries, processes)
 
 
-def _start_peer(stack: ExitStack, name: str, marks: Marks, workers: int, tasks: int) -> System:
+def _start_peer(stack: ExitStack, name: str, marks: Marks, size: _Size) -> System:
+    workers, processes, tasks = size
     rabbit, redis = _start(stack, RabbitServer()), _start(stack, RedisServer())
 
     peer = _OrdinaryPeer(
         name, _PEERS[name], rabbit.url, redis.url, marks, 0, prefetch=1, tasks=tasks
     )
     for number in range(workers):
-        stack.enter_context(peer.serve(PROCESSES, f"w{number}"))
+        stack.enter_context(peer.serve(processes, f"w{number}"))
 
-    return System(marks.path, workers, peer.send, partial(_rabbit_deliveries, rabbit))
+    return System(marks.path, workers, peer.send, partial(_rabbit_deliveries, rabbit), processes)
 
 
 def _start(stack: ExitStack, server: Any) -> Any:

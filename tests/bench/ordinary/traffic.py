@@ -44,3 +44,12 @@ def draw(mix: Mix, executors: int) -> list[Send]:
     # The last send overshoots; a slightly longer period keeps the load exact.
     period = work / work_per_second
     return sorted(Send(chance.uniform(0, period), *send) for send in drawn)
+
+
+def draw_everyday(tasks: int, rate: float, seconds: float) -> list[Send]:
+    """Return single calls at random times, in order; they take 0.05 to 3 s, evenly in the logarithm."""
+    chance = random.Random(seconds)
+    return sorted(
+        Send(chance.uniform(0, seconds), chance.randrange(tasks), [0.05 * 60 ** chance.random()])
+        for _ in range(round(rate * seconds))
+    )
