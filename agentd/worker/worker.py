@@ -23,7 +23,7 @@ from agentd.worker.call.streams import Stream
 from agentd.worker.command_mailbox import CommandMailbox
 from agentd.worker.commit.commits import CommitterCallbacks, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.committer import Committer
-from agentd.worker.commit.long_calls import WAITS_FOR_COMMIT, CallToNote, LongCalls
+from agentd.worker.commit.long_calls import CallToNote, LongCalls
 from agentd.worker.commit.requests import CallRequest
 from agentd.worker.commit.work_queue import Lingering
 from agentd.worker.environment_watch import EnvironmentWatch
@@ -260,14 +260,13 @@ class Worker:
         now = self._clock.monotonic()
         if now >= self._prefetch.due:
             self._set_prefetch()
-        if self._in_flight and now >= self._long_calls.notes_from + WAITS_FOR_COMMIT:
+        if now >= self._long_calls.notes_due(len(self._in_flight)):
             self._committer.record_running(self._new_long_calls(now))
 
     def _next_work(self) -> float:
         """Return when there is something to do without an event."""
         times = [self._next_tick, self._supervise_at, self._consumer.acks_due, self._prefetch.due]
-        if self._in_flight:
-            times.append(self._long_calls.notes_from + WAITS_FOR_COMMIT)
+        times.append(self._long_calls.notes_due(len(self._in_flight)))
         if self._admission.backlogs.is_used and self._admission.waiting:
             times.append(self._admission.backlogs.count_due)
         if self._has_timeouts:
@@ -721,7 +720,7 @@ class Worker:
 
     def _new_long_calls(self, now: float) -> list[CallToNote]:
         has_peers = self._assignment is not None and self._assignment.workers > 1
-        shared = self._in_flight.values() if has_peers else None
+        shared = self._in_flight.values() if has_peers else ()
         return self._long_calls.notes(self._executors.recorded_calls(), now, shared)
 
     def _has_calls(self) -> bool:

@@ -1,16 +1,17 @@
 """Decides which running calls are recorded before they end, and which are claimed.
 
-A call of milliseconds is recorded once, when it ends. After 1.2 to 1.5 seconds it is leased
-and recorded as running: with the first commit of the worker in that time, or else on its own.
+A call of milliseconds is recorded once, when it ends. After a second it is leased and recorded as
+running; if the worker has further calls, this note waits a moment for the commit of one of them.
 After five minutes its message is stored with its lease in the database and acknowledged,
 because the broker's acknowledgement timeout would redeliver it while it still runs. A call
 whose delivery keeps others from returning to their queue is claimed at once.
 
-If its processor has several workers, a call is also leased that long after its delivery, whether it
+If its processor has several workers, a call is also leased a second after its delivery, whether it
 has started or not. The worker of a copy relies on that (`duplicates.py`).
 """
 
 from collections.abc import Iterable, Sequence
+from math import inf
 from typing import NamedTuple
 
 from agentd.execution.worker_timeouts import current
@@ -27,14 +28,13 @@ from flowctl.model.networks.flow import Track
 
 CLAIMED_AFTER = current().claim_after
 """Seconds; well below the acknowledgement timeout of a broker (30 minutes by default)."""
-SHOWN_AFTER = min(1.2, CLAIMED_AFTER)
+SHOWN_AFTER = min(1.0, CLAIMED_AFTER)
 WAITS_FOR_COMMIT = 0.3
 """Seconds for which the note of a long call waits for a commit that happens anyway."""
-_LEASE_REVIEW = 0.2
-"""Seconds between looks for waiting calls; an eager step or a complete join begins as old."""
 _SCHEDULER_SHOWN_AFTER = min(30.0, CLAIMED_AFTER)
 """An application's scheduler waits for what is due within seconds; a longer check is stuck."""
 _BEFORE_RECORD = (CallState.WAITING, CallState.READY, CallState.QUEUED, CallState.RUNNING)
+_AFTER_RECORD = (CallState.SHOWN, CallState.CLAIMED, CallState.ENDED)
 
 
 class CallToNote(NamedTuple):
@@ -43,11 +43,6 @@ class CallToNote(NamedTuple):
     id: CallId
     record: Call | None = None
     given: StoredInput | None = None
-
-
-def _is_unseen(call: ActiveCall) -> bool:
-    """Return whether a call waits or runs, and was admitted without a look at the database."""
-    return call.state in _BEFORE_RECORD and not (call.place or call.may_be_duplicate)
 
 
 def _running_input(call: ActiveCall) -> StoredInput | None:
@@ -74,35 +69,50 @@ class LongCalls:
         self._worker = worker
         self._clock = clock
         self.notes_from = 0.0
-        """No call becomes long before this time; `notes` is due `WAITS_FOR_COMMIT` later."""
+        """No call becomes long before this time."""
+
+    def notes_due(self, calls: int) -> float:
+        """Return when a worker with so many calls must write its `notes` without a commit."""
+        if not calls:
+            return inf
+        return self.notes_from + (WAITS_FOR_COMMIT if calls > 1 else 0.0)
 
     def notes(
-        self, running: Iterable[ActiveCall], now: float, shared: Iterable[ActiveCall] | None = None
+        self, running: Iterable[ActiveCall], now: float, shared: Iterable[ActiveCall] = ()
     ) -> list[CallToNote]:
         """Return the calls that have become long.
 
         `shared` has all calls of a worker whose peers may receive copies of them.
         """
         long = []
-        later = [now + SHOWN_AFTER]
+        later = [now + max(SHOWN_AFTER, WAITS_FOR_COMMIT)]
         for call in running:
             if call.state is not CallState.RUNNING:
                 continue
-            if now > (shown_at := call.started + _shown_after(call)):
+            if now >= (shown_at := call.started + _shown_after(call)):
                 long.append(self._begin(call))
             else:
                 later.append(shown_at)
 
-        if shared is not None:
-            later.append(now + _LEASE_REVIEW)
-            for call in filter(_is_unseen, shared):
-                if now > (leased_at := call.delivered + SHOWN_AFTER):
-                    long.append(CallToNote(call.message.id))
-                else:
-                    later.append(leased_at)
+        self.notes_from = min(later)
+        return long + self._leases(shared, now)
+
+    def _leases(self, calls: Iterable[ActiveCall], now: float) -> list[CallToNote]:
+        """Return the old calls that were admitted without a look at the database."""
+        old = []
+        later = [self.notes_from]
+        for call in calls:
+            if now < (leased_at := call.delivered + SHOWN_AFTER):  # also for its eager steps
+                later.append(leased_at)
+            elif call.place or call.may_be_duplicate or call.state in _AFTER_RECORD:
+                continue
+            elif call.state in _BEFORE_RECORD:
+                old.append(CallToNote(call.message.id))
+            else:  # it may begin to wait at any moment, as when it completes a join
+                later.append(now + WAITS_FOR_COMMIT)
 
         self.notes_from = min(later)
-        return long
+        return old
 
     def claims(self, running: Iterable[ActiveCall], now: float) -> list[tuple[ActiveCall, Claim]]:
         """Return the claims to make after the `notes`, each once."""

@@ -1,6 +1,7 @@
 """Which running calls are shown, and which are held by a lease."""
 
 import dataclasses
+from math import inf
 
 from msgspec.structs import replace
 
@@ -22,9 +23,12 @@ from tests.support.flows import NOW, item, route
 def test_short_calls_are_recorded_only_at_their_end() -> None:
     long_calls, made = LongCalls("w", SystemClock()), item(route())
     made.start(100.0, NOW)
-    assert long_calls.notes([made], 101.0) == []
+    assert long_calls.notes([made], 100.9) == []
     assert long_calls.notes_from == 100.0 + SHOWN_AFTER
-    assert SHOWN_AFTER + WAITS_FOR_COMMIT <= UNSEEN / 2
+
+    due = [long_calls.notes_due(calls) for calls in range(3)]
+    assert due == [inf, 101.0, 101.0 + WAITS_FOR_COMMIT]
+    assert due[-1] - 100.0 <= UNSEEN / 2
 
 
 def test_a_call_of_seconds_is_shown_once() -> None:
@@ -40,7 +44,7 @@ def test_a_waiting_call_is_leased_only_if_other_workers_may_receive_a_copy() -> 
     long_calls, waiting = LongCalls("w", SystemClock()), item(route())
     waiting.delivered = 100.0
     assert long_calls.notes([], 101.5) == []
-    assert long_calls.notes([], 101.1, [waiting]) == []
+    assert long_calls.notes([], 100.9, [waiting]) == []
     assert long_calls.notes_from == 100.0 + SHOWN_AFTER
     assert long_calls.notes([], 101.5, [waiting]) == [CallToNote(waiting.message.id)]
 
