@@ -185,7 +185,7 @@ class Consumers:
             rows.remove_done if is_acknowledged else rows.release, session=session, ids=ids
         )
         if is_acknowledged and not subscription.may_have_messages:
-            self.writer.run_if_idle(work, patience=0.0)
+            self.writer.run_if_idle(work, timeout=0.0)
         else:  # the writer groups the work on a backlog
             self.writer.submit(work, sync=False)
 

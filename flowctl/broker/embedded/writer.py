@@ -126,11 +126,11 @@ class Writer(FileUser):
                 f"embedded broker {self._path} did not answer within {timeout:g} s"
             ) from error
 
-    def run_if_idle(self, work: Callable[[Transaction], object], patience: float = BUSY) -> None:
+    def run_if_idle(self, work: Callable[[Transaction], object], timeout: float = BUSY) -> None:
         """Run `work` without a sync, in this thread if the writer is idle.
 
         That saves two wake-ups. Only for work that may overtake submitted jobs. If other processes
-        write for more than `patience` seconds, the work is left to the writer.
+        write for more than `timeout` seconds, the work is left to the writer.
         """
         is_idle = self._started and not (self._jobs or self._closing)
         if not is_idle or not self.at_work.acquire(blocking=False):
@@ -142,7 +142,7 @@ class Writer(FileUser):
             job = Job(work, inf, Future(), sync=False)
             _start(job)
             if not self._closing:  # else the file may be closed for good
-                self._commit([job], patience)
+                self._commit([job], timeout)
         finally:
             self.at_work.release()
 
@@ -203,11 +203,11 @@ class Writer(FileUser):
             jobs = [self._jobs.popleft() for _ in range(min(MAX_JOBS, len(self._jobs)))]
         return [job for job in jobs if job.future.running() or _start(job)]
 
-    def _commit(self, jobs: list[Job], patience: float = BUSY) -> None:
+    def _commit(self, jobs: list[Job], timeout: float = BUSY) -> None:
         self._current = jobs
         try:
             with translate_errors(self._path):
-                self._transact(jobs, patience)
+                self._transact(jobs, timeout)
         except BrokerUnavailable as error:
             self._give_up(jobs, error)
             return
@@ -218,9 +218,9 @@ class Writer(FileUser):
         for job in jobs:
             job.complete()
 
-    def _transact(self, jobs: list[Job], patience: float) -> None:
+    def _transact(self, jobs: list[Job], timeout: float) -> None:
         self._doing = None
-        self._gate.enter(patience)
+        self._gate.enter(timeout)
         try:
             tx, waiting = self._write(jobs)
         finally:

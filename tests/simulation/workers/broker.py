@@ -157,8 +157,8 @@ class _Writer:
             self._write()
         return job.future
 
-    def run_if_idle(self, work: Work, patience: float = inf) -> None:
-        self.submit(work, patience)
+    def run_if_idle(self, work: Work, timeout: float = inf) -> None:
+        self.submit(work, timeout)
 
     def call(self, work: Work, _timeout: float = inf) -> Any:
         future = self.submit(work)

@@ -85,8 +85,8 @@ class Simulation:
             running = Call(0, call.sent, self.now, self.now + call.end, worker.number)
             self._at(running.end, self._end, worker, running)
 
-        is_settled = has_room(worker.unacked, SLOTS) and stays_singly(worker.holding, worker.recent)
-        if is_outdated(worker.holding, worker.recent, worker.counted) and not is_settled:
+        is_skipped = has_room(worker.unacked, SLOTS) and stays_singly(worker.holding, worker.recent)
+        if is_outdated(worker.holding, worker.recent, worker.counted) and not is_skipped:
             self._decide(worker)
 
     def _end(self, worker: SimulatedWorker, call: Call) -> None:

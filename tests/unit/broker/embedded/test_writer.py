@@ -79,14 +79,14 @@ def test_a_busy_writer_does_the_work_itself_afterwards(writer: Writer) -> None:
     assert done.wait(TIMEOUT)
 
 
-def test_a_caller_without_patience_leaves_its_work_to_the_writer(
+def test_a_caller_that_cannot_wait_leaves_its_work_to_the_writer(
     writer: Writer, tmp_path: Path
 ) -> None:
     writer.call(lambda _tx: None)
     done = threading.Event()
     with closing(Gate(sessions_folder(tmp_path / "broker.db"))) as other_process:
         other_process.enter(TIMEOUT)
-        writer.run_if_idle(lambda _tx: done.set(), patience=0.0)
+        writer.run_if_idle(lambda _tx: done.set(), timeout=0.0)
         assert not done.is_set()
         other_process.leave()
     assert done.wait(TIMEOUT)
