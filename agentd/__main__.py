@@ -292,8 +292,8 @@ def command_line() -> argparse.ArgumentParser:
 
     add_health_options(parser, "/health and /metrics (Prometheus)")
     parser.add_argument(
-        "--interval", type=_seconds, default=2.0, metavar="SECONDS",
-        help="time between heartbeats [default: 2]",
+        "--interval", type=_seconds, default=4.0, metavar="SECONDS",
+        help="time between heartbeats [default: 4]",
     )  # fmt: skip
 
     parser.add_argument(

@@ -21,7 +21,7 @@ SOON = 10.0
 """Seconds before its time from which a timer needs a leading scheduler."""
 WARY_FOR = 30.0
 """Seconds for which workers keep checking their timers after one was neglected."""
-VALID_FOR = 5.0
+VALID_FOR = 7.0
 """Seconds for which a check holds: the thread that makes them may hang in a statement."""
 
 

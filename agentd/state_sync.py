@@ -32,7 +32,7 @@ from agentd.machine.daemon_actions import (
     ReportWorker,
 )
 from agentd.machine.inputs import AssignmentsRead, DatabaseUnavailable
-from agentd.supervisor.event_sources import QueueItem
+from agentd.supervisor.event_sources import QueueItem, StatusFileChanged
 from flowctl.base.clock import Clock, host_offset
 from flowctl.errors import (
     FlowError,
@@ -54,8 +54,8 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 POLL = 0.15
 """Seconds between reads of the revision without change notifications."""
-REST = 2.0
-"""The same with them."""
+REST = 4.0
+"""The same with them; a heartbeat takes the read along if half of that has passed."""
 REREAD_INTERVAL = 10.0
 """Seconds between reads of unchanged assignments, if they are small: see `reread_interval`."""
 READ_PAUSE_FACTOR = 4.0
@@ -67,10 +67,30 @@ LOOKOUT_INTERVAL = 1.5
 """Least seconds between two checks of the `Lookout`; each follows a read of the revision."""
 RETRY_INTERVAL = 1.0
 """Seconds between attempts while the database is unavailable."""
+WATCHED_INTERVAL = 3.5
+"""Seconds for which it is assumed that somebody still watches the usage, or still does not."""
 MAX_BEATS = 200
 """Most heartbeats of workers in one transaction, which blocks other writers of SQLite."""
 
 Update = ReportAgent | ReportWorker | ReportDeployment | FinishDeployment | DeleteWorker
+
+
+class _UsageWatch:
+    """Finds out whether somebody watches the usage of workers."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._is_watched = False
+        self._due = 0.0
+
+    def check(self, control: Control) -> bool:
+        """Return the answer, which is at most `WATCHED_INTERVAL` old."""
+        now = self._clock.monotonic()
+        if now >= self._due:
+            self._due = now + WATCHED_INTERVAL
+            watches = control.store.requests.open([RequestKind.USAGE], control.clock.now())
+            self._is_watched = bool(watches)
+        return self._is_watched
 
 
 class StateSync(threading.Thread):
@@ -104,6 +124,7 @@ class StateSync(threading.Thread):
         self._meters: dict[str, resources.UsageMeter] = {}
         """By the name of the worker."""
         self._load = HostLoad()
+        self._usage_watch = _UsageWatch(clock)
 
         self._updates: dict[tuple[object, ...], Update] = {}
         self._lock = threading.Lock()
@@ -116,7 +137,7 @@ class StateSync(threading.Thread):
         self._outage = "not asked yet"
         """Why the database is unavailable; empty once the assignments were read."""
         self._revision = -1
-        self._revision_read_at = 0.0
+        self._revision_read_at = self._lookout_due = 0.0
         self._read_after = (0.0, 0.0)
         """Earliest times of the next read and of the one after it."""
         self._assignments_read_at = 0.0  # 0 forces the next read
@@ -124,7 +145,6 @@ class StateSync(threading.Thread):
         self._requested = Desired.RUNNING
 
         self.lookout = Lookout(clock)
-        self._lookout_due = 0.0
 
     def send(self, update: Update) -> None:
         """Queue an update; it replaces an older one of the same kind and object."""
@@ -217,9 +237,11 @@ class StateSync(threading.Thread):
         match updates[0]:
             case ReportAgent() as update:
                 self._write_heartbeat(control, update)
+                if self._clock.monotonic() >= self._revision_read_at + REST / 2:
+                    self._changed.set()  # saves a wake-up
             case ReportWorker():
                 reports = (report for report in updates if isinstance(report, ReportWorker))
-                fleet.beat_workers([self._with_usage(report) for report in reports])
+                fleet.beat_workers([self._with_usage(control, report) for report in reports])
             case ReportDeployment(key, status, reason, failed_version):
                 fleet.report(key.deployment, key.network, status, reason, failed_version)
             case FinishDeployment(key):
@@ -254,7 +276,7 @@ class StateSync(threading.Thread):
         if agent.requested_status is not self._requested:
             self._assignments_read_at = 0.0
 
-    def _with_usage(self, update: ReportWorker) -> WorkerBeat:
+    def _with_usage(self, control: Control, update: ReportWorker) -> WorkerBeat:
         beat = update.beat
         is_new = beat.name not in self._meters
         if is_new:
@@ -262,7 +284,9 @@ class StateSync(threading.Thread):
 
         # A worker without a process may not be reported again for minutes.
         meter = self._meters[beat.name]
-        if update.measure or is_new or not update.pids:
+        is_needed = update.measure or is_new or not update.pids
+        has_others = meter.last.memory_by_pid.keys() != set(update.pids)
+        if is_needed or (meter.is_aged and (has_others or self._usage_watch.check(control))):
             meter.measure(update.pids, update.starting)
 
         usage = meter.last
@@ -290,7 +314,10 @@ class StateSync(threading.Thread):
             self._list_assignments(control, revision, now)
         if now >= self._lookout_due:
             self._lookout_due = now + LOOKOUT_INTERVAL
+            was_alarmed = self.lookout.is_alarmed
             self.lookout.check(control)
+            if self.lookout.is_alarmed and not was_alarmed:
+                self._inbox.put(StatusFileChanged())  # the next tick wakes the workers
 
     def _list_assignments(self, control: Control, revision: int, now: float) -> None:
         """Read the assignments and the requests to this agent, and pass them to its main thread."""
@@ -329,9 +356,9 @@ def reread_interval(assignments: int, sockets: int) -> float:
     """Return the seconds between reads without a change; a read costs time for each socket.
 
     >>> reread_interval(1, 5), reread_interval(1, 60), reread_interval(1000, 1000)
-    (10.0, 30.0, 100.0)
+    (10.0, 60.0, 100.0)
     """
-    return REREAD_INTERVAL * max(1.0, min(sockets / 20, 3.0), assignments / 100)
+    return REREAD_INTERVAL * max(1.0, min(sockets / 5, 6.0), assignments / 100)
 
 
 def _requested_status(control: Control, name: str) -> Desired:

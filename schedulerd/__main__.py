@@ -1,6 +1,7 @@
 """Command line of `schedulerd`: read settings and policy, handle signals, run the daemon."""
 
 import argparse
+import gc
 import os
 import signal
 import socket
@@ -57,6 +58,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             if options.port:
                 serve(daemon, options.host, options.port, control.clock)
             _listen(daemon)
+            gc.freeze()  # each full collection would visit all modules again
             daemon.run()
     except FlowError as error:
         return _fail(error, 1)

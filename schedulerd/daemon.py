@@ -2,7 +2,8 @@
 
 The main thread runs the planner. Separate threads renew the lease, fire schedules and timers,
 publish the outbox, run slow tasks and delete old records, so that a slow broker never costs the
-lease and a slow database never blocks a stop.
+lease and a slow database never blocks a stop. Each thread sleeps until its work is due, or until a
+change of the desired state or the `DueWatch` wakes it.
 
 The database refuses the writes of an earlier term with `Conflict`; this process then steps down.
 `_act` runs each task of a leader, and the last error of a task appears in the status line until the
@@ -26,7 +27,8 @@ from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.maintenance import database
 from flowctl.services.queues.timers import CancelledTimers, Dispatcher
 from flowctl.services.runs.request_passes import RequestPasses
-from schedulerd import leftovers, rollouts
+from schedulerd import due_watch, leftovers, rollouts
+from schedulerd.due_watch import DueWatch, Job
 from schedulerd.election.heartbeat import Heartbeat
 from schedulerd.election.leader import Leadership
 from schedulerd.election.leader_sign import LeaderSign
@@ -34,7 +36,7 @@ from schedulerd.features import Features, Watch
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.fleet.planner import Planner, PlannerRun
 from schedulerd.policy import Policy
-from schedulerd.queues import former_queues, outbox, unrun_calls
+from schedulerd.queues import former_queues, outbox
 from schedulerd.queues.approvals import DecidedCalls
 from schedulerd.queues.former_queues import DrainWatch
 from schedulerd.queues.outbox import LeasedCalls
@@ -49,7 +51,7 @@ log = logging.getLogger(__name__)
 
 LEASE, SCHEDULES, QUEUES, REQUESTS, TIMERS = "lease", "schedules", "queues", "requests", "timers"
 """Threads that determine the time of their next run themselves."""
-PROMPT, SLOW, OLD, UNRUN = "prompt", "slow", "old", "unrun"
+SLOW, OLD = "slow", "old"
 """Threads with periodic tasks."""
 
 BUSY_INTERVAL = 0.25
@@ -58,30 +60,43 @@ NEVER = 86400.0
 """Seconds until the next check if none is necessary."""
 REQUESTS_INTERVAL = 10.0
 """Seconds between checks for requests while notifications are received: one may be lost."""
-TIMERS_INTERVAL = 0.5
-"""Seconds between checks for new timers: the most by which a shorter delay is late."""
+BACKSTOP = 30.0
+"""Seconds after which a job runs although nothing has woken it."""
+RECENT_CHANGE = 30.0
+"""Seconds after a change in which workers may still hold calls at a socket that is gone."""
 LAST_ANSWERS = 5.0
 """Seconds that a scheduler which is to stop spends at most on requests that it has accepted."""
 LAST_REPORT = 2.0
 """Seconds that it waits at most for a running report of an outage."""
 ADAPTORS_INTERVAL = 0.5
-"""Seconds between checks for new events and alerts, if there are adaptors."""
-IDLE_INTERVAL = 1.0
-"""Seconds between cycles while change notifications are received."""
+"""Seconds between checks for new events and alerts, while adaptors may have work."""
+IDLE_INTERVAL = 3.0
+"""Most seconds between cycles while change notifications are received."""
 
 
 class LeaderTasks:
     """The tasks of one term; they keep no state of earlier terms."""
 
-    def __init__(self, control: Control, policy: Policy, term: int, *, observe: bool) -> None:
+    def __init__(
+        self,
+        control: Control,
+        policy: Policy,
+        term: int,
+        wake: Callable[[Job], None],
+        *,
+        observe: bool,
+    ) -> None:
         self.term = term
-        self.flow_cache = FlowCache(control)
+        # Each cycle notes the revision, so other threads read it only if a cycle is late.
+        self.flow_cache = FlowCache(control, IDLE_INTERVAL + 0.5)
+        self.due_watch = DueWatch(control, self.flow_cache, wake, policy.sweep_after)
         self.planner = Planner(control, policy, term, observe=observe)
         self.cron = Cron(control, self.flow_cache, term)
 
         snapshots = SnapshotReader(control, self.flow_cache)
         policies = self.planner.extensions.policies
         self.autoscaler = Autoscaler(control, self.flow_cache, snapshots.quiet, policies)
+        self.scale_at = 0.0
         self.queues = QueueSync(control, self.flow_cache, policy.queues_every, snapshots.quiet)
 
         self.claims = LeasedCalls(control)
@@ -117,10 +132,10 @@ class Daemon:
         self._lock = threading.Lock()
         self._tasks: LeaderTasks | None = None
         self._last_run: PlannerRun | None = None
-        self._next_run = 0.0
+        self._next_run = self._changed_at = 0.0
         self._troubles: dict[str, str] = {}
 
-        self._timer = PeriodicJobs((PROMPT, SLOW, OLD, UNRUN))
+        self._timer = PeriodicJobs((SLOW, OLD))
         self._watch = Watch(control, name, self.leadership.holder)
         self._heartbeat = Heartbeat(control, name, self.leadership.holder, self._watch)
         self._timer.alarm(self._heartbeat.send, thread="heartbeat")
@@ -130,10 +145,21 @@ class Daemon:
         if control.settings.shared:
             self._timer.alarm(self._sign.update, thread="sign")
 
+        self._add_jobs()
+
+    def _add_jobs(self) -> None:
+        self._due_watch = self._timer.alarm(self._watch_agenda, thread="agenda")
+        self._due_jobs = {
+            Job.SCHEDULES: self._timer.alarm(self._fire_schedules, thread=SCHEDULES),
+            Job.TIMERS: self._timer.alarm(self._fire_timers, thread=TIMERS),
+            Job.DEADLINES: self._timer.alarm(self._end_unrun_calls, thread="unrun"),
+            Job.OUTBOX: self._timer.alarm(self._sweep_outbox, thread="outbox"),
+        }
         self._followers = (
-            self._timer.alarm(self._fire_schedules, thread=SCHEDULES),
+            self._due_watch,
+            *self._due_jobs.values(),
             self._timer.alarm(self._declare_queues, thread=QUEUES),
-            self._timer.alarm(self._fire_timers, thread=TIMERS),
+            self._timer.alarm(self._rescale, thread="autoscale"),
             self._timer.alarm(self._try_channels, thread="channels"),
             self._timer.alarm(self._judge_rollouts, thread="rollouts"),
             self._timer.alarm(self._remove_leftovers, thread="leftovers"),
@@ -164,10 +190,10 @@ class Daemon:
         notify(READY)
         self._timer.start()
         try:
-            with closing(self._control.store.listen(self._on_change)) as listener:
+            with closing(self._control.store.listen(self._on_change, self._on_due)) as listener:
                 while not self._stopping:
+                    self._set_notified(is_notified=listener.is_listening)
                     self._publish_status(self.cycle())
-                    self._is_notified = listener.is_listening
                     self._rest(self._until_cycle() if self._is_notified else self._policy.tick)
         finally:
             self.shut_down()
@@ -181,6 +207,21 @@ class Daemon:
         self._requests.wake()
         self._wake()
 
+    def _on_due(self) -> None:
+        tasks = self._tasks
+        if tasks is not None and tasks.due_watch.announce():
+            self._due_watch.wake()
+
+    def _set_notified(self, *, is_notified: bool) -> None:
+        was_notified = self._is_notified
+        self._is_notified = is_notified
+        if was_notified and not is_notified:
+            self._due_watch.wake()
+            self._requests.wake()
+
+    def _wake_job(self, job: Job) -> None:
+        self._due_jobs[job].wake()
+
     def _wake(self) -> None:
         self._wakes.put(None)
 
@@ -192,6 +233,8 @@ class Daemon:
                 self._wakes.get_nowait()
 
     def _until_cycle(self) -> float:
+        if self._tasks is None:
+            return IDLE_INTERVAL
         due = self._next_run - self._control.clock.monotonic()
         return min(max(due, self._policy.tick), IDLE_INTERVAL)
 
@@ -217,6 +260,7 @@ class Daemon:
         try:
             is_changed = self._is_changed(tasks)
             if is_changed:
+                self._changed_at = self._control.clock.monotonic()
                 for follower in self._followers:
                     follower.wake()
             is_planned = (
@@ -257,7 +301,11 @@ class Daemon:
                 self._tasks = None
             elif self._tasks is None or self._tasks.term != term:
                 self._last_run = None
-                self._tasks = LeaderTasks(self._control, self._policy, term, observe=self._observe)
+                self._tasks = LeaderTasks(
+                    self._control, self._policy, term, self._wake_job, observe=self._observe
+                )
+                for follower in (*self._followers, self._requests):  # on standby, they sleep
+                    follower.wake()
             return self._tasks
 
     def _standby_status(self) -> str:
@@ -308,7 +356,6 @@ class Daemon:
     def _set_timer(self) -> None:
         policy = self._policy
         control = self._control
-        now = self.leadership.now
 
         cautious = replace(control, clock=CautiousClock(control.clock))
         # Also while another scheduler leads: this one must know the time from before a jump.
@@ -317,14 +364,10 @@ class Daemon:
         values = ValueCollector(cautious)
 
         tasks: tuple[tuple[str, float, str, Callable[[LeaderTasks], int]], ...] = (
-            (PROMPT, scaled(2.0), "outbox", self._publish_unsent),
-            (PROMPT, scaled(5.0), "claims", lambda leader: leader.claims.reissue(now())),
             (SLOW, scaled(5.0), "unattended", self._reset_unattended),
-            (UNRUN, unrun_calls.INTERVAL, "unrun calls", lambda leader: leader.unrun_calls.run()),
-            (UNRUN, former_queues.INTERVAL, "drained", lambda leader: leader.drains.check()),
-            (SLOW, policy.autoscale_every, "autoscale", self._rescale),
+            (SLOW, former_queues.INTERVAL, "drained", lambda leader: leader.drains.check()),
             (SLOW, policy.sample_every, "stats", self._feature_job("stats")),
-            (SLOW, policy.alerts_every, "alerts", self._feature_job("alerts")),
+            (SLOW, policy.alerts_every, "alerts", self._check_alerts),
             (
                 OLD,
                 policy.retire_every,
@@ -334,7 +377,7 @@ class Daemon:
             (OLD, policy.values_every, "large values", lambda _: values.run()),
         )
         if not control.settings.state.startswith("sqlite:"):
-            tasks += ((OLD, scaled(5.0), "moved events", self._correct_moved_events),)
+            tasks += ((SLOW, scaled(5.0), "moved events", self._correct_moved_events),)
 
         for thread, seconds, name, act in tasks:
             self._timer.every(seconds, partial(self._act, name, act), thread=thread)
@@ -345,9 +388,12 @@ class Daemon:
     def _feature_job(self, name: str) -> Callable[[LeaderTasks], int]:
         return lambda leader: leader.features.run(name, self.leadership.now())
 
-    def _publish_unsent(self, tasks: LeaderTasks) -> int:
-        age = self._policy.sweep_after
-        return outbox.sweep(self._control, tasks.flow_cache, self.leadership.now(), age)
+    def _check_alerts(self, tasks: LeaderTasks) -> int:
+        try:
+            return tasks.features.run("alerts", self.leadership.now())
+        finally:
+            if tasks.features.run("due adaptors", self.leadership.now()):
+                self._adaptors.wake()
 
     def _reset_unattended(self, _tasks: LeaderTasks) -> int:
         return self._control.store.traffic.owners.reset_unattended()
@@ -357,65 +403,106 @@ class Daemon:
             log.info("the database was moved from another server; its events are renumbered")
         return is_corrected
 
-    def _rescale(self, tasks: LeaderTasks) -> int:
-        return 0 if self._observe else tasks.autoscaler.run()
+    def _watch_agenda(self) -> float:
+        """Wake the jobs whose work is due; return the seconds until the next check."""
+
+        def watch(leader: LeaderTasks) -> float:
+            is_announced = self._is_notified and not leader.unrun_calls.has_older_daemons
+            return leader.due_watch.run(is_announced=is_announced)
+
+        return self._rest_after("agenda", watch)
+
+    def _rescale(self) -> float:
+        """Scale processors; return the seconds until the next time. A change wakes this thread."""
+
+        def rescale(leader: LeaderTasks) -> float:
+            if self._observe:
+                return NEVER
+            # Its own decisions are changes, too, and workers have not followed them yet.
+            if (early := leader.scale_at - self._control.clock.monotonic()) > 0:
+                return early
+
+            leader.autoscaler.run()
+            leader.scale_at = self._control.clock.monotonic() + self._policy.autoscale_every
+            return self._policy.autoscale_every if leader.autoscaler.is_needed else NEVER
+
+        return self._rest_after("autoscale", rescale)
 
     def _fire_schedules(self) -> float:
         """Fire what is due; return the seconds until the next check."""
-        now = self.leadership.now
-        tasks = self._act(SCHEDULES, lambda leader: leader.cron.fire(now()))
-        return tasks.cron.rest(now()) if tasks else RETRY_DELAY
+
+        def fire(leader: LeaderTasks) -> float:
+            leader.cron.fire(self.leadership.now())
+            return leader.cron.rest(self.leadership.now())
+
+        return self._rest_after(SCHEDULES, fire)
 
     def _fire_timers(self) -> float:
         """Publish delayed messages that are due, and decided calls.
 
         Returns the seconds until the next check.
         """
-        pause = RETRY_DELAY
 
-        def fire(leader: LeaderTasks) -> int:
-            nonlocal pause
-            count = leader.cancelled_timers.run(leader.flow_cache.fresh().revision)
+        def fire(leader: LeaderTasks) -> float:
+            cancelled = leader.cancelled_timers
+            cancelled.run(leader.flow_cache.fresh().revision)
             until_due = leader.timers.run()
-            pause = min(until_due, 0.0 if leader.decided_calls.run() else TIMERS_INTERVAL)
-            return count
+            if leader.decided_calls.run():
+                return 0.0
+            return min(until_due, due_watch.QUICK if cancelled.awaits_workers else BACKSTOP)
 
-        self._act(TIMERS, fire)
-        return pause
+        return self._rest_after(TIMERS, fire)
+
+    def _end_unrun_calls(self) -> float:
+        """End the calls that no worker will run; return the seconds until the next check."""
+
+        def end(leader: LeaderTasks) -> float:
+            leader.unrun_calls.run()
+            return leader.unrun_calls.rest()
+
+        return self._rest_after("unrun calls", end)
+
+    def _sweep_outbox(self) -> float:
+        """Publish what dead senders and workers have left; return the seconds until next time."""
+        now = self.leadership.now()
+        self._act("claims", lambda leader: leader.claims.reissue(now))
+
+        def sweep(leader: LeaderTasks) -> float:
+            outbox.sweep(self._control, leader.flow_cache, now, self._policy.sweep_after)
+            is_long_ago = self._control.clock.monotonic() - self._changed_at >= RECENT_CHANGE
+            return scaled(BACKSTOP if is_long_ago else 2.0)
+
+        return self._rest_after("outbox", sweep)
 
     def _declare_queues(self) -> float:
         """Declare queues; return the seconds until the next check."""
-        tasks = self._act(QUEUES, lambda leader: leader.queues.run())
-        return tasks.queues.rest() if tasks else RETRY_DELAY
+
+        def declare(leader: LeaderTasks) -> float:
+            leader.queues.run()
+            return leader.queues.rest()
+
+        return self._rest_after(QUEUES, declare)
 
     def _judge_rollouts(self) -> float:
         """Look at the canaries; return the seconds until the next look.
 
         A new rollout wakes this thread.
         """
-        pause = RETRY_DELAY
 
-        def judge(leader: LeaderTasks) -> int:
-            nonlocal pause
+        def judge(leader: LeaderTasks) -> float:
             count = 0 if self._observe else rollouts.judge_all(self._control, leader.term)
-            pause = rollouts.INTERVAL if count else NEVER
-            return count
+            return rollouts.INTERVAL if count else NEVER
 
-        self._act("rollouts", judge)
-        return pause
+        return self._rest_after("rollouts", judge)
 
     def _remove_leftovers(self) -> float:
         """Look at what withdrawn canaries have left; return the seconds until the next look."""
-        pause = RETRY_DELAY
 
-        def remove(leader: LeaderTasks) -> int:
-            nonlocal pause
+        def remove(leader: LeaderTasks) -> float:
             count = 0 if self._observe else leftovers.remove_unneeded(self._control, leader.term)
-            pause = leftovers.INTERVAL if count else NEVER
-            return count
+            return leftovers.INTERVAL if count else NEVER
 
-        self._act("leftovers", remove)
-        return pause
+        return self._rest_after("leftovers", remove)
 
     def _apply_tag_requests(self) -> float:
         """Cancel and delete a portion by tags; return the seconds until the next one.
@@ -429,8 +516,8 @@ class Daemon:
 
     def _answer_requests(self) -> float:
         """Accept requests for messages; return the seconds until the next check."""
-        if not self._control.settings.shared:
-            return NEVER  # a cluster without accounts
+        if not self._control.settings.shared or self.leadership.term() is None:
+            return NEVER  # a cluster without accounts, or a standby
         tasks = self._act(REQUESTS, lambda leader: leader.queue_requests.run(leader.term))
         is_done = tasks is not None and not tasks.queue_requests.is_late
         return REQUESTS_INTERVAL if is_done and self._is_notified else RETRY_DELAY
@@ -448,10 +535,10 @@ class Daemon:
         def deliver(leader: LeaderTasks) -> int:
             nonlocal pause
             pause = ADAPTORS_INTERVAL
-            count = leader.features.run("adaptors", self.leadership.now())
-            if not count:  # polling would be a tenth of the cost of an idle scheduler
-                pause = NEVER
-            return count
+            if leader.features.run("due adaptors", self.leadership.now()):
+                return leader.features.run("adaptors", self.leadership.now())
+            pause = NEVER  # until `_check_alerts` or a change wakes this thread
+            return 0
 
         self._act("adaptors", deliver)
         return pause
@@ -469,7 +556,15 @@ class Daemon:
             self._wake()
         return self.leadership.rest()
 
-    def _act(self, name: str, act: Callable[[LeaderTasks], int]) -> LeaderTasks | None:
+    def _rest_after(self, name: str, job: Callable[[LeaderTasks], float]) -> float:
+        """Run a job that returns the seconds until its next run; a new term wakes a standby's."""
+        pauses: list[float] = []
+        self._act(name, lambda leader: pauses.append(job(leader)))
+        if pauses:
+            return min(pauses[0], NEVER)
+        return NEVER if self._tasks is None else RETRY_DELAY
+
+    def _act(self, name: str, act: Callable[[LeaderTasks], object]) -> LeaderTasks | None:
         """Run a task if this process leads; return the tasks if it succeeded."""
         tasks = self._current_tasks()
         if tasks is None or self._stopping:
@@ -483,8 +578,10 @@ class Daemon:
         except FlowError as error:
             if self._troubles.get(name) != error.message:
                 log.warning("%s: %s", name, error)
-            self._troubles[name] = error.message
+                self._troubles[name] = error.message
+                self._wake()  # for the status line
         else:
-            self._troubles.pop(name, None)
+            if self._troubles.pop(name, None) is not None:
+                self._wake()
             return tasks
         return None

@@ -2,7 +2,7 @@
 
 Due times of schedules are not handled here but read from the database. APScheduler runs the
 periodic functions without stored jobs, so it can neither lose nor repeat any. It follows the system
-clock, so setting the clock must not delay it for more than a moment.
+clock, so setting the clock must not delay it for more than its shortest interval.
 """
 
 import logging
@@ -20,8 +20,6 @@ log = logging.getLogger(__name__)
 
 RETRY_DELAY = 1.0
 """Seconds until a failed function is called again."""
-CLOCK_CHECK_INTERVAL = 1.0
-"""Seconds until a clock that was set back is noticed."""
 
 
 class WakeableThread(threading.Thread):
@@ -74,11 +72,17 @@ class PeriodicJobs:
             job_defaults={"coalesce": True, "max_instances": 1, "misfire_grace_time": None},
         )
         self._wakeable: list[WakeableThread] = []
+        self._groups: dict[tuple[float, str], list[Callable[[], object]]] = {}
+        """The functions by interval and thread; each group is one job, with one wake-up."""
         self._clock_check = WakeableThread(self._check_clock, "clock")
 
     def every(self, seconds: float, act: Callable[[], object], *, thread: str) -> None:
         """Call `act` periodically in that thread; late calls are merged into one."""
-        self._scheduler.add_job(act, _IntervalTrigger(seconds), executor=thread)
+        group = self._groups.setdefault((seconds, thread), [])
+        if not group:
+            trigger = _IntervalTrigger(seconds)
+            self._scheduler.add_job(_call_all, trigger, args=[group], executor=thread)
+        group.append(act)
 
     def alarm(self, act: Callable[[], float], *, thread: str) -> WakeableThread:
         """Call `act` in a separate thread, each time after the delay that it returned."""
@@ -107,7 +111,15 @@ class PeriodicJobs:
         for job, moment in due:
             if (moment - now).total_seconds() > job.trigger.seconds:
                 job.reschedule(job.trigger)
-        return CLOCK_CHECK_INTERVAL
+        return min((seconds for seconds, _ in self._groups), default=threading.TIMEOUT_MAX)
+
+
+def _call_all(acts: Sequence[Callable[[], object]]) -> None:
+    for act in acts:
+        try:
+            act()
+        except Exception:
+            log.exception("a periodic job failed")
 
 
 class _IntervalTrigger(BaseTrigger):  # type: ignore[misc]

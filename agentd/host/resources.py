@@ -3,6 +3,7 @@
 import contextlib
 import os
 from collections.abc import Collection, Mapping, Sequence
+from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,6 +21,10 @@ from flowctl.model.networks.reservations import NO_OFFER, Offer
 from flowctl.services.daemons.host_limits import memory_limit
 
 CORES = psutil.cpu_count() or 1
+_SHORTEST_PERIOD = 1.5
+"""Seconds that a measurement of CPU usage should cover: the kernel counts in ticks."""
+_ENGINE_PERIOD = 15.0
+"""Seconds for which one search for a container engine holds."""
 
 
 def usable_memory() -> int:
@@ -43,6 +48,7 @@ def measure_host(
     """
     memory = psutil.virtual_memory()
     disk = psutil.disk_usage(str(folder))
+    engine, forbidden = _engines(SystemClock().monotonic() // _ENGINE_PERIOD)
     return Resources(
         cores=CORES,
         cpu_percent=psutil.cpu_percent(),
@@ -51,16 +57,22 @@ def measure_host(
         memory_available=memory.available,
         disk_total=disk.total,
         disk_free=disk.free,
-        container_engine=engine_name(find_engine()),
+        container_engine=engine,
         runs_projects=True,
         level=AGENT_LEVEL,
-        forbidden_engine=forbidden_engine(),
+        forbidden_engine=forbidden,
         offer=offer,
         written_copies=copies.written,
         networks_with_unchanged_copies=copies.unchanged_networks,
         networks_with_files=networks_with_files(folder, users),
         is_service=systemd.is_service(),
     )
+
+
+@lru_cache(maxsize=1)
+def _engines(_period: float) -> tuple[str, str]:
+    """Return the usable and the forbidden engine; each search tries all folders of `PATH`."""
+    return engine_name(find_engine()), forbidden_engine()
 
 
 class WorkerUsage(NamedTuple):
@@ -86,6 +98,11 @@ class UsageMeter:
         """The CPU seconds of each process at that time."""
         self.last = WorkerUsage(0.0, 0, 0, {})
 
+    @property
+    def is_aged(self) -> bool:
+        """Whether another measurement would cover enough time."""
+        return self._clock.monotonic() - (self._measured_at or 0.0) >= _SHORTEST_PERIOD
+
     def measure(self, pids: Sequence[int], starting: Collection[int] = ()) -> WorkerUsage:
         """Return the usage of processes, of which the first is the worker.
 
@@ -107,10 +124,12 @@ class UsageMeter:
         for pid in pids:
             if pid in starting:
                 continue
+            if pid != pids[0]:
+                seconds[pid] = _cpu_seconds(pid)
+                continue
             with contextlib.suppress(psutil.Error):
-                times = psutil.Process(pid).cpu_times()
                 # User and system time only: the children of the worker are the other pids.
-                seconds[pid] = sum(times[:2]) if pid == pids[0] else _cpu_seconds(pid)
+                seconds[pid] = sum(psutil.Process(pid).cpu_times()[:2])
 
         before = self._seconds
         elapsed = 0.0 if self._measured_at is None else now - self._measured_at

@@ -128,6 +128,8 @@ class DeploymentState:
     beat_at: float = 0.0
     """When the last heartbeat of its worker was issued, with `work` as `reported_work`."""
     reported_work: tuple[object, ...] = ()
+    measured_at: float = -inf
+    """When such a heartbeat last had new measurements."""
     is_quiet: bool = False
     """Whether its last heartbeat covered an interval without calls."""
 

@@ -68,6 +68,10 @@ from flowctl.model.states import (
 
 MAX_TICK = 2.5
 """Most seconds that one tick adds to a worker's silence: the agent may have been paused."""
+NEWS_INTERVAL = 2.0
+"""Most seconds between heartbeats of a worker whose counters change."""
+MEASURE_INTERVAL = 9.5
+"""Seconds after which such a heartbeat has new measurements, unless they are needed sooner."""
 IDLE_INTERVAL = 10.0
 """Seconds between heartbeats of a worker with unchanged counters: at first, or while calls run."""
 QUIET_INTERVAL = 30.0
@@ -114,7 +118,9 @@ class Machine:
         self._cut_short_at: float | None = None
         """When running calls are interrupted; set by the first signal that stops the workers."""
         self._ticked_at: float | None = None
-        self._beat_at: float | None = None
+        self._beat_at = self._news_at = -inf
+        """When the last heartbeat of this agent was sent, and those of its workers."""
+        self._reported: ReportAgent | None = None
         self._changed: set[Key] = set()
         """The deployments for whose worker a heartbeat is to be written."""
         self._exit_requested = False
@@ -320,11 +326,19 @@ class Machine:
     def _report_status(self, now: float) -> Iterator[Command]:
         due = now >= self.beat_due
         if due:
-            self._beat_at = now
+            self._news_at = now
             self._changed |= {
                 state.key for state in self.deployments.values() if self._has_news(state, now)
             }
-            yield ReportAgent(self.status, self.sentence)
+
+        # A new sentence or status does not wait for the longer interval of this agent.
+        if due:
+            report = ReportAgent(self.status, self.sentence)
+            if now >= self._beat_at + self._interval or report != self._reported:
+                self._beat_at = now
+                self._reported = report
+                yield report
+
         deployments = [
             self.deployments[key] for key in sorted(self._changed) if key in self.deployments
         ]
@@ -353,7 +367,13 @@ class Machine:
     def _report_worker(self, state: DeploymentState, now: float, *, measure: bool) -> ReportWorker:
         report = state.worker.report if state.worker else None
         is_repeated = state.work == state.reported_work and now - state.beat_at >= IDLE_INTERVAL
-        state.is_quiet = is_repeated and not (report and report.busy)
+        # The CPU usage is an average since the last measurement, which must not include calls.
+        is_rested = is_repeated and state.measured_at >= state.beat_at
+        measure = measure and _needs_measurement(state, now)
+        if measure or not state.worker or not state.worker.pid:
+            state.measured_at = now
+
+        state.is_quiet = is_rested and not (report and report.busy)
         state.beat_at = now
         state.reported_work = state.work
         pids = (state.worker.pid,) if state.worker and state.worker.pid else ()
@@ -398,8 +418,8 @@ class Machine:
 
     @property
     def beat_due(self) -> float:
-        """When the next heartbeat of this agent is due."""
-        return -inf if self._beat_at is None else self._beat_at + self._interval
+        """When the next heartbeat of this agent, or of its workers, may be due."""
+        return min(self._beat_at + self._interval, self._news_at + NEWS_INTERVAL)
 
     @property
     def is_changing(self) -> bool:
@@ -441,6 +461,14 @@ class Machine:
     def _statuses(self) -> list[tuple[DeploymentState, DeploymentStatus]]:
         """Return the known deployments with their status."""
         return [(state, status) for state, (status, _) in self._described]
+
+
+def _needs_measurement(state: DeploymentState, now: float) -> bool:
+    """Return whether the next heartbeat of a worker is to have its present CPU usage and memory."""
+    report = state.worker.report if state.worker else None
+    has_long_call = bool(report and report.call_report and report.call_report.long_calls)
+    is_scaled = bool(state.assignment and state.assignment.processor.spec.scale)
+    return has_long_call or is_scaled or now - state.measured_at >= MEASURE_INTERVAL
 
 
 def _worker_status(worker: WorkerProcess | None) -> WorkerStatus:

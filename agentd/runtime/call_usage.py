@@ -7,12 +7,13 @@ programs that still run (`worker/executors/usage_meter.py`).
 
 The head of a USAGE frame has four numbers for each socket, all since the previous frame: the CPU
 seconds, the bytes by which the memory has grown, the highest growth in between, and 1 if that is
-an estimate.
+an estimate. An empty head tells the worker that a call has started programs, which may still run.
 """
 
 from __future__ import annotations
 
 import mmap
+import os
 from _thread import allocate_lock
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -121,6 +122,10 @@ class Tally:
         self._has_grown = growth > 0
         return growth, peak
 
+    def show_programs(self) -> None:
+        """Tell the worker to look for programs."""
+        self._wire.send(USAGE, encode({}))
+
     def send(self) -> None:
         """Send what was added, if anything."""
         if self._used:
@@ -177,6 +182,10 @@ class ProcessMeter:
             before = self._programs
             self._programs = programs = resource.getrusage(resource.RUSAGE_CHILDREN)
             seconds += programs.ru_utime + programs.ru_stime - before.ru_utime - before.ru_stime
+            # A program that has ended may have left others.
+            if programs.ru_minflt > before.ru_minflt or _has_children():
+                self._tally.show_programs()
+
             # The kernel keeps only the largest peak, which may include the pages of this process.
             if programs.ru_maxrss > before.ru_maxrss:
                 largest = max(0, (programs.ru_maxrss << 10) - present_peak())
@@ -190,6 +199,14 @@ class ProcessMeter:
         self._read_at = now
         if self._socket:
             self._tally.add(self._socket, seconds, faults, program_bytes)
+
+
+def _has_children() -> bool:
+    try:
+        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    except ChildProcessError:
+        return False
+    return True
 
 
 meter = ProcessMeter()

@@ -68,9 +68,11 @@ lazy from flowctl.state.calls.worker_reports import WorkerReports
 lazy from flowctl.state.db.change_notifications import ChangeListener
 lazy from flowctl.state.db.copy_erasure import CopyErasure
 lazy from flowctl.state.db.database import Database
+lazy from flowctl.state.db.drivers import Topic
 lazy from flowctl.state.db.environments import Environments
 lazy from flowctl.state.db.network_scope import ScopedDatabase
 lazy from flowctl.state.disk_space import DiskSpace
+lazy from flowctl.state.fleet.agenda import Agendas
 lazy from flowctl.state.fleet.backfills import Backfills
 lazy from flowctl.state.fleet.due_records import DueRecords
 lazy from flowctl.state.fleet.due_steps import DueSteps
@@ -283,6 +285,8 @@ class Store:
     """The cancellations and plugs that each worker has read, and its release."""
     timers = _repository(lambda: Timers)
     """Messages that wait for a delay or a retry."""
+    agenda = _repository(lambda: Agendas)
+    """When the scheduler next has something to do."""
     rate_starts = _repository(lambda: RateStarts)
     """The last start within each slow `rate`."""
     queue_parts = _repository(lambda: QueueParts, uses_peewee=False)
@@ -432,13 +436,17 @@ class Store:
         """Return a number that increases with every change of the desired state."""
         return self._versions.revision()
 
-    def listen(self, act: Callable[[], None]) -> ChangeListener:
+    def listen(
+        self, act: Callable[[], None], on_due: Callable[[], None] | None = None
+    ) -> ChangeListener:
         """Call `act` in a separate thread soon after each change that `revision` counts.
 
-        It is also called when listening starts, and must return quickly. Close the returned object
+        `on_due` is called in the same way when `agenda` has a new entry. Both are also
+        called when listening starts or fails, and must return quickly. Close the returned object
         to stop.
         """
-        listener = ChangeListener(self._database.driver, act)
+        acts = {Topic.CHANGE: act} | ({Topic.DUE: on_due} if on_due else {})
+        listener = ChangeListener(self._database.driver, acts)
         listener.start()
         return listener
 

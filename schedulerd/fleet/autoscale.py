@@ -53,6 +53,8 @@ class Autoscaler:
         self._memory: dict[Key, ScalingHistory] = {}
         self._beats: dict[str, datetime] = {}
         """The last heartbeat of each worker, at the previous run."""
+        self.is_needed = False
+        """Whether the last run found a processor to scale."""
 
     def run(self) -> int:
         """Measure and rescale; return the number of changed processors."""
@@ -63,6 +65,7 @@ class Autoscaler:
             if processor.spec.scale and socket_state.should_run(processor)
         ]
         self._policies.begin({_key(processor): scale.policy for processor, scale in scaled})
+        self.is_needed = bool(scaled)
         if not scaled:
             return 0
 

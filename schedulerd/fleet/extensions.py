@@ -34,7 +34,7 @@ RETRY_AFTER = 10.0
 """Seconds after which a failed call is repeated, only to test whether the extension works again."""
 SEARCH_INTERVAL = 10.0
 """Seconds between searches for installed extensions."""
-REREAD_AFTER = 60.0
+REREAD_AFTER = 600.0
 """Seconds after which a search reads the metadata of all packages, even if none seems changed."""
 
 

@@ -18,7 +18,7 @@ from flowctl.planning.moving.evacuation import STAYS
 from flowctl.planning.moving.mover import Mover, MovingPlan
 from flowctl.planning.placement import PlacementPlan
 from flowctl.services.control import Control
-from flowctl.services.leader.fleet_cache import FleetCache
+from flowctl.services.leader.fleet_cache import CachedFleet, FleetCache
 from schedulerd.fleet import fleet_health
 from schedulerd.fleet.copies import CopyUpdater
 from schedulerd.fleet.extensions import ExtensionReporter
@@ -50,6 +50,7 @@ class Planner:
         self._fleet_cache = FleetCache(control)
         self._final_run: dict[int, PlannerRun] = {}
         """The last run by the reading of its fleet, if it left nothing to do."""
+        self._has_unplaced = False
         self._term = term
         self._observe = observe
         self._watch = fleet_health.AgentMonitor(control, policy, term)
@@ -66,15 +67,19 @@ class Planner:
         Raises:
             Conflict: another scheduler leads.
         """
-        fleet, reading = self._fleet_cache.read()
+        fleet, reading = self._read_fleet()
         marked = self._watch.mark(fleet.agents)
         if not marked and reading in self._final_run:
             self.extensions.record()
             return self._final_run[reading]
         self._final_run = {}
         if marked + fleet_health.finish_retired(self._control, fleet):
-            fleet, reading = self._fleet_cache.read()
+            fleet, reading = self._read_fleet()
         return self._reconcile(fleet, reading)
+
+    def _read_fleet(self) -> CachedFleet:
+        # Calls only decide which executors give way, so they matter only while something is open.
+        return self._fleet_cache.for_plan(with_calls=self._has_unplaced or not self._final_run)
 
     def _reconcile(self, fleet: Fleet, reading: int) -> PlannerRun:
         if not self._observe:
@@ -85,6 +90,7 @@ class Planner:
 
         moving = self._mover.plan(fleet, self._control.clock.monotonic(), self._cut_off.names)
         placement = moving.placement
+        self._has_unplaced = bool(placement.unplaced)
         placed = self._place(placement.steps)
         if not self._observe:
             self._report_moves(moving)

@@ -6,7 +6,6 @@ from flowctl.base.failpoints import reach
 from flowctl.model.addresses import QueueName, network_of, socket_of
 from flowctl.model.calls.awaited_events import socket_pair
 from flowctl.model.ids import CallId
-from flowctl.model.networks.nodes import HOLDING
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.queues.outbox import publish
@@ -98,12 +97,7 @@ class DecidedCalls:
     def _approval_sockets(self) -> list[QueueName]:
         flows = self._flow_cache.fresh()
         if flows.revision != self._revision:
-            names = {
-                (processor.network, processor.name)
-                for processor in flows.processors
-                if processor.spec.type in HOLDING
-            }
-            self._sockets = [s.queue for s in flows.sockets if (s.network, s.processor) in names]
+            self._sockets = list(flows.holding)
             self._events = [socket.queue for socket in flows.sockets if socket.spec.named_by]
             self._partners = dict(map(socket_pair, self._events))
             self._partners |= {waits: events for events, waits in self._partners.items()}

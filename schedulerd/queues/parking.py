@@ -46,7 +46,7 @@ class Parking:
     def __init__(self, control: Control) -> None:
         self._control = control
         self._revision = -1
-        self._search_at = -inf
+        self.search_at = -inf
 
         self.left: set[QueueName] = set()
         """The queues of removed sockets and plugs that had messages at the last search."""
@@ -57,7 +57,7 @@ class Parking:
 
         self._former: set[QueueName] = set()
         """The queues of 0.9.0 that exist at the broker."""
-        self._has_older_daemons = True
+        self.has_older_daemons = True
         self._searches = 0
         """The searches since the networks have changed, after the first."""
 
@@ -66,16 +66,16 @@ class Parking:
         control = self._control
         now = control.clock.monotonic()
         is_changed = model.revision != self._revision
-        if searches := is_changed or now >= self._search_at:
+        if searches := is_changed or now >= self.search_at:
             self._searches = 0 if is_changed else self._searches + 1
             self._search(model)
             # Workers return the messages of a removed socket a moment later.
-            self._search_at = now + (COMMAND_PAUSE if is_changed else scaled(SEARCH_INTERVAL))
+            self.search_at = now + (COMMAND_PAUSE if is_changed else scaled(SEARCH_INTERVAL))
             self._revision = model.revision
 
         found_before = control.clock.monotonic() - COMMAND_PAUSE
         left = [name for name in self.left if self._found_at[name] <= found_before]
-        filling = self._former if self._has_older_daemons else ()
+        filling = self._former if self.has_older_daemons else ()
         names = sorted({*_for_expired(model), *filling, *left})
         count = parking.park_from_broker(control, names) if names else 0
         self._end_delayed(left)
@@ -83,6 +83,10 @@ class Parking:
         if searches:  # also follows the change with which a socket returns
             count += returned_consumers.send_parked(control, model.consumers.__contains__)
         return count
+
+    def is_filling(self, model: CachedFlows) -> bool:
+        """Return whether there are queues that each run checks."""
+        return bool(self.left or _for_expired(model) or (self.has_older_daemons and self._former))
 
     def _search(self, model: CachedFlows) -> None:
         control = self._control
@@ -107,7 +111,7 @@ class Parking:
         control = self._control
         renamed = control.store.renaming.history().former(filter(is_dead, model.owners))
         names = {*filter(is_dead, unowned), *renamed, *self._former}
-        if (has_older_daemons := _has_older_daemons(control)) or self._has_older_daemons:
+        if (has_older_daemons := _has_older_daemons(control)) or self.has_older_daemons:
             # Each missing queue costs RabbitMQ a channel, so these are not checked for ever.
             names.update(unowned, filter(is_dead, model.owners))
             names.update(purge.queue for purge in control.store.journal.trash())
@@ -116,9 +120,9 @@ class Parking:
         self._former = existing
         if existing:
             parking.park_from_broker(control, existing)
-        if self._has_older_daemons and not has_older_daemons:
+        if self.has_older_daemons and not has_older_daemons:
             parking.complete_upgrade(control)
-        self._has_older_daemons = has_older_daemons
+        self.has_older_daemons = has_older_daemons
 
         # Right after a change, a queue may still have the `ttl` that its recipe has lost.
         if not has_older_daemons and self._searches > 1:

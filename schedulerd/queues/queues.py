@@ -18,7 +18,7 @@ from schedulerd.queues.changed_limits import LimitChanges
 log = logging.getLogger(__name__)
 
 SOON, LONGEST = 1.0, 5.0
-"""Seconds between runs.
+"""Seconds between runs while queues have successors, or were renamed recently.
 
 `SOON` applies while workers do not read a successor yet, or messages arrive under former names.
 """
@@ -68,7 +68,7 @@ class QueueSync:
         now = self._control.clock.monotonic()
 
         if now - self._all_declared_at >= self._every:
-            quiet = self._quiet.names
+            quiet = self._quiet.names | self._quiet.calm
             kept = quiet.difference(self._turns.take(quiet))
             self._declared = {name: spec for name, spec in self._declared.items() if name in kept}
             self._all_declared_at = now
@@ -115,7 +115,11 @@ class QueueSync:
     def rest(self) -> float:
         """Return the seconds until the next `run` if nothing changes."""
         is_busy = self._moved_aside or self._has_late_messages or self._has_unread_successors
-        return SOON if is_busy else min(self._every, LONGEST)
+        if is_busy:
+            return SOON
+        if self._was_renamed or self._flow_cache.fresh().switches:
+            return min(self._every, LONGEST)
+        return max(0.0, self._all_declared_at + self._every - self._control.clock.monotonic())
 
     def _declare(self, specs: Sequence[QueueSpec]) -> None:
         if not specs:

@@ -27,7 +27,7 @@ from flowctl.services.queues import backlog, queues, unrun_calls
 from schedulerd.queues.parking import Parking
 
 INTERVAL = 1.0
-"""Seconds between runs."""
+"""Least seconds between runs."""
 CANCELLED_AFTER = 2.0
 """Seconds within which workers end the cancelled calls that they have received."""
 REREAD_AFTER = 300.0
@@ -73,6 +73,23 @@ class UnrunCalls:
         self._revision = model.revision
         return self._parking.run(model)
 
+    def rest(self) -> float:
+        """Return the seconds until the next `run`, unless a deadline or a change comes first."""
+        model = self._flow_cache.fresh()
+        # Nothing tells when the broker lets a message expire.
+        if not model.consumers.keys().isdisjoint(model.expiring) or self._parking.is_filling(model):
+            return INTERVAL
+
+        parts = self._cancelled_calls, self._join_timeouts, self._interrupted_calls, self._parking
+        return max(
+            INTERVAL, min(part.search_at for part in parts) - self._control.clock.monotonic()
+        )
+
+    @property
+    def has_older_daemons(self) -> bool:
+        """Whether daemons of an earlier release ran at the last search; true before the first."""
+        return self._parking.has_older_daemons
+
 
 class _CancelledCalls:
     """Ends cancelled calls in the queues from which no worker receives messages."""
@@ -81,7 +98,7 @@ class _CancelledCalls:
         self._control = control
         self._position = 0
         """The position of the last cancellation that was noticed."""
-        self._search_at = inf
+        self.search_at = inf
         """When the queues are searched; infinite while there is no new cancellation."""
 
     def end_due(
@@ -94,9 +111,9 @@ class _CancelledCalls:
             position = control.store.traffic.cancels.last_cancellation()
             if position > self._position:
                 self._position = position
-                self._search_at = now + CANCELLED_AFTER
+                self.search_at = now + CANCELLED_AFTER
 
-        if now < self._search_at:
+        if now < self.search_at:
             return
 
         unserved = _unserved_queues(control, model, model.consumers)
@@ -110,7 +127,7 @@ class _CancelledCalls:
             unrun_calls.end_cancelled(control, queue, handlers)
 
         # Last, so that the search is repeated after an error.
-        self._search_at = inf
+        self.search_at = inf
 
 
 class _JoinTimeouts:
@@ -121,6 +138,11 @@ class _JoinTimeouts:
         self._revision = -1
         self._sockets: list[tuple[float, Socket]] = []
         """The sockets whose joins have a timeout, each with the time of its next read."""
+
+    @property
+    def search_at(self) -> float:
+        """When the next socket is to be read."""
+        return min((read_at for read_at, _ in self._sockets), default=inf)
 
     def end_due(self, model: CachedFlows) -> None:
         """End overdue values; a socket is read only when its oldest value is due."""
@@ -178,15 +200,15 @@ class _InterruptedCalls:
 
     def __init__(self, control: Control) -> None:
         self._control = control
-        self._search_at = -inf
+        self.search_at = -inf
 
     def end_due(self, model: CachedFlows) -> None:
         """Look for the parked messages of the calls whose starts are lost."""
         control = self._control
         now = control.clock.monotonic()
-        if now < self._search_at:
+        if now < self.search_at:
             return
-        self._search_at = now + scaled(INTERRUPTED_INTERVAL)
+        self.search_at = now + scaled(INTERRUPTED_INTERVAL)
 
         traffic = control.store.traffic
         starts = traffic.owners.interrupted() if traffic.parked.queues() else {}

@@ -417,8 +417,11 @@ def test_the_digest_shows_reports_but_no_heartbeats(store: Store) -> None:
     assert fleet == store.fleet.snapshot()
     beat(store, "host")
     store.fleet.beat_worker(worker(memory=1, cpu_percent=77.0))
-    assert store.fleet.digest() == (tuple(store.fleet.agents()), first)
-    digests = [first]
+    agents, second = store.fleet.digest()
+    assert agents == tuple(store.fleet.agents())
+    assert (second.states, second.calls) == (first.states, first.calls)
+    assert second.beats != first.beats
+    digests = [(first.states, first.calls)]
     for change in (
         lambda: store.fleet.beat_worker(worker(busy=1)),
         lambda: store.fleet.report("d2", "shop", DeploymentStatus.ERROR, "why"),
@@ -428,5 +431,5 @@ def test_the_digest_shows_reports_but_no_heartbeats(store: Store) -> None:
     ):
         change()
         _, digest = store.fleet.digest()
-        assert digest not in digests
-        digests.append(digest)
+        assert (digest.states, digest.calls) not in digests
+        digests.append((digest.states, digest.calls))

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from math import inf
 from queue import Empty, SimpleQueue
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from flowctl.errors import Conflict
 from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store, open_store
-from tests.support.stores import apply, shop
+from tests.support.stores import apply, outgoing, shop
 
 TIMEOUT = 60.0
 
@@ -64,3 +65,21 @@ def test_one_change_notifies_all_listeners(store: Store, state_url: str) -> None
         store.flows.restart("shop", "parse")
         here.get(timeout=TIMEOUT)
         there.get(timeout=TIMEOUT)
+
+
+def test_a_new_timer_is_announced_only_to_those_who_ask(store: Store, state_url: str) -> None:
+    apply(store, shop())
+    due: SimpleQueue[float] = SimpleQueue()
+    with (
+        closing(open_store(state_url)) as other,
+        listen_for_changes(store) as changes,
+        closing(store.listen(lambda: None, lambda: due.put(store.agenda.read().timer))),
+    ):
+        assert due.get(timeout=TIMEOUT) == inf
+        other.timers.add([outgoing("late", delay=3600)])
+        assert 3500 < due.get(timeout=TIMEOUT) <= 3600
+
+        store.flows.restart("shop", "parse")
+        changes.get(timeout=TIMEOUT)
+        assert changes.empty()
+        assert due.empty()

@@ -69,6 +69,11 @@ class MemoryMonitor:
         self.due = now + min(max(pause, _INTERVALS[0]), _INTERVALS[1])
         return self._used > self.limit
 
+    @property
+    def is_near_limit(self) -> bool:
+        """Whether the last measurement was more than half of a limit."""
+        return 0 < self.limit < 2 * self._used
+
     def was_enforced(self, call: ActiveCall | None) -> bool:
         """Return whether the kernel ended the executor during `call` because of its limit.
 

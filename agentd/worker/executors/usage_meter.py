@@ -3,6 +3,7 @@
 The executor reports what it measures itself (`runtime/call_usage.py`). Samples from outside add the
 rest: calls that still run or are killed, and programs. What a sample finds counts for the tasks
 that have run since the previous one, in proportion to their time; with several, it is an estimate.
+So samples are rare, except for long calls, programs, and an executor near its memory limit.
 
 Memory counts for the task during which it was added, until it is freed. So a leak stays with its
 task, and the loaded code counts for none.
@@ -27,8 +28,12 @@ log = logging.getLogger(__name__)
 
 _LONG = 0.1
 """Seconds after which no other call is queued behind a call, so a sample shows that call alone."""
-_QUIET_INTERVAL = 3.0
-"""Seconds between samples while an executor has only short calls and no programs."""
+_QUIET_INTERVAL = 30.0
+"""Seconds between samples while the reports of an executor should be complete."""
+_LONG_INTERVAL = 2.0
+"""Seconds after which a running call is sampled, and between its samples."""
+_PROGRAMS_EXPECTED = 60.0
+"""Seconds after the sign of a program for which the calls of an executor may start others."""
 _CPU_SHARE = 0.005
 """Share of one core that the samples of an executor may use."""
 _REPORT_DELAY = 1.0
@@ -88,12 +93,16 @@ class UsageMeter:
         self._pid = pid = executor.process.pid
         """0 if the process cannot be seen; then only its reports count."""
         self._running = executor.running_calls
+        self._memory = executor.process.memory
         self._usages = usages
         self._is_shared = executor.capacity > 1
         self._busy = defaultdict[str, float](float)
         """By socket, the seconds of the calls that have ended since the last sample."""
         self._sockets: set[str] = set()
         self._sampled_at = self._rested_at = now
+        self._has_sign = False
+        """Whether the executor has reported a program since the last sample."""
+        self._programs_until = now
         self._unassigned: deque[_Sample] = deque()
         self._is_divided = False
         """Whether memory was divided among several tasks by their time."""
@@ -113,6 +122,10 @@ class UsageMeter:
             report = decoding.convert(head, dict[str, tuple[float, float, float, int]])
         except msgspec.ValidationError as error:
             log.warning("an executor sent an invalid report of its usage: %s", error)
+            return
+
+        if not report:
+            self._has_sign = True
             return
 
         self._sockets.update(report)
@@ -136,20 +149,35 @@ class UsageMeter:
         if not (calls or self._busy or self._unassigned):
             return
 
-        is_needed = self._programs or (calls and now - calls[0].started >= _LONG)
-        is_overdue = now - self._sampled_at >= _QUIET_INTERVAL
-        if (is_needed or is_overdue) and now >= self._rested_at:
+        for socket in self._busy:  # it has run, however little time it has needed
+            self._usages.add_cpu(socket, 0.0)
+
+        if now >= self._rested_at and self._is_due(now, now - calls[0].started if calls else 0.0):
             self._sample(now, calls)
+
+    def _is_due(self, now: float, age: float) -> bool:
+        """Return whether a sample is due while the oldest call has run for `age` seconds."""
+        may_grow_unseen = now < self._programs_until or self._memory.is_near_limit
+        if self._programs or self._has_sign or (age >= _LONG and may_grow_unseen):
+            return True
+
+        # An executor with many calls reports neither its programs nor the threads of its tasks.
+        is_long = age >= _LONG_INTERVAL or self._is_shared
+        return now - self._sampled_at >= (_LONG_INTERVAL if is_long else _QUIET_INTERVAL)
 
     def add_ended(self, ended: Sequence[EndedCall], now: float) -> None:
         """Count the time of calls; the programs that a long call leaves running count for it."""
         for call, outcome in ended:
             if outcome.duration < _LONG:
                 self._busy[call.route.socket.name] += outcome.duration
-            elif self._is_shared or now < self._rested_at:
+            elif self._is_shared or now < self._rested_at or self._is_reported(call):
                 self._busy[call.route.socket.name] += now - max(call.started, self._sampled_at)
             else:
                 self._sample(now, [call])
+
+    def _is_reported(self, call: ActiveCall) -> bool:
+        """Return whether an ended call has left nothing to find, and no sample to correct."""
+        return not (self._programs or self._has_sign) and call.started > self._sampled_at
 
     def sample_last(self, now: float, memory: int = 0) -> None:
         """Take a sample before the process is killed or reaped; `memory` is what it has reached."""
@@ -166,6 +194,10 @@ class UsageMeter:
         began = time.thread_time()
         programs = descendant_usage(self._pid, now) if self._pid else {}
         has_programs = bool(programs or self._programs)
+        if programs or self._has_sign:
+            self._programs_until = now + _PROGRAMS_EXPECTED
+        self._has_sign = False
+
         has_older_programs = not self._programs.keys().isdisjoint(programs)
         is_alone = bool(calls and not self._is_shared)
         is_long = is_alone and (is_last or now - calls[0].started >= _LONG)

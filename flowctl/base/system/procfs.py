@@ -82,8 +82,8 @@ def children(pid: int) -> list[int]:
     # Read up to 50 times a second for a memory limit; psutil scans all processes for it.
     pids: list[int] = []
     with suppress(OSError):
-        for thread in Path(f"/proc/{pid}/task").iterdir():
-            pids += map(int, _read(thread / "children").split())
+        for thread in os.listdir(f"/proc/{pid}/task"):  # noqa: PTH208 - see `_read`
+            pids += map(int, _read(f"/proc/{pid}/task/{thread}/children").split())
     return pids
 
 

@@ -1,7 +1,7 @@
 """Named pipes by which processes of one host wake each other.
 
-A notification contains no data: the receiver reads the new state from its usual source. Receivers
-also poll, so a lost notification only causes a delay.
+A notification is one byte: the receiver reads the new state from its usual source. Receivers also
+poll, so a lost notification only causes a delay.
 """
 
 import errno
@@ -14,6 +14,7 @@ from pathlib import Path
 from flowctl.base.system.files import NONBLOCK
 
 _log = logging.getLogger(__name__)
+_SIGN = b"."
 
 
 def open_pipe(pipe: Path) -> int:
@@ -55,32 +56,34 @@ def open_pipe_in(folder: Path, name: str) -> tuple[Path, int]:
     return pipe, number
 
 
-def drain(number: int) -> None:
-    """Read and discard pending notifications."""
-    with suppress(BlockingIOError):  # another reader of the same pipe was faster
-        os.read(number, 4096)
+def drain(number: int) -> bytes:
+    """Read and return pending notifications."""
+    try:
+        return os.read(number, 4096)
+    except BlockingIOError:  # another reader of the same pipe was faster
+        return b""
 
 
 def notify(pipe: Path) -> None:
     """Wake the reader of a pipe, if there is one."""
     with suppress(OSError):
-        _notify(pipe)
+        _notify(pipe, _SIGN)
 
 
-def notify_all(folder: Path) -> None:
-    """Wake the readers of all pipes in a folder, and remove pipes without a reader."""
+def notify_all(folder: Path, sign: bytes = _SIGN, *, ending: str = "") -> None:
+    """Wake the readers of the pipes in a folder whose names end so; remove pipes without one."""
     with suppress(OSError):
-        for pipe in sorted(folder.glob("[!.]*")):
+        for pipe in sorted(folder.glob(f"[!.]*{ending}")):
             try:
-                _notify(pipe)
+                _notify(pipe, sign)
             except OSError as error:
                 if error.errno == errno.ENXIO:
                     pipe.unlink(missing_ok=True)
 
 
-def _notify(pipe: Path) -> None:
+def _notify(pipe: Path, sign: bytes) -> None:
     number = os.open(pipe, os.O_WRONLY | NONBLOCK)
     try:
-        os.write(number, b".")
+        os.write(number, sign)
     finally:
         os.close(number)

@@ -83,6 +83,17 @@ class Assignment(Struct, frozen=True, kw_only=True):
         return self.processor.spec.executors_for(self.deployment.concurrency)
 
 
+class FleetDigest(Struct, frozen=True):
+    """Values that change with parts of the fleet; none changes with the heartbeats of agents."""
+
+    states: object
+    """The desired state, and the status of all objects."""
+    calls: object
+    """What workers report about their calls."""
+    beats: object
+    """The heartbeats of workers, with their measurements."""
+
+
 class Fleet(Struct, frozen=True, kw_only=True):
     """The agents and the desired state, read in one transaction."""
 

@@ -21,6 +21,8 @@ class RequestKind(StrEnum):
     """Every agent copies the files of tasks for a backup, and responds twice; the body is empty."""
     RECEIVED_MESSAGES = "held_messages"
     """Every worker stores its messages for a backup, and responds once; the body is empty."""
+    USAGE = "usage"
+    """Agents measure busy workers for each heartbeat while it is open; nobody responds."""
     QUEUE = "queue"
     """The leading scheduler accepts a `QueueRequest`, carries it out and responds."""
     CHANNEL_TEST = "channel_test"

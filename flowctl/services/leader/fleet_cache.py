@@ -1,23 +1,27 @@
-"""The fleet for the leader's jobs; a large fleet is not read again while nothing happens in it.
+"""The fleet for the leader's jobs; it is not read again while nothing happens in it.
 
-If only heartbeats and their measurements have changed for `RESTS_AFTER` seconds, only the agents
-are read. `CachedFleet.reading` then stays the same, and the jobs skip what they derive from the
-rest.
+Only the agents and a digest of the rest are then read. `CachedFleet.reading` stays the same, and
+the jobs skip what they derive from that rest.
 """
 
 from typing import NamedTuple
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
-from flowctl.model.cluster.placement import Fleet
+from flowctl.model.cluster.placement import Fleet, FleetDigest
 from flowctl.services.control import Control
 
 LARGE = 100
-"""Processors or queues from which the check for changes is worth its statements."""
+"""Processors or queues from which the heartbeats of workers are no reason to read the fleet."""
 RESTS_AFTER = 30.0
 """Seconds without a change after which a fleet rests; the planner's usual delays are shorter."""
 MAX_AGE = 60.0
 """Seconds after which a resting fleet is read anyway."""
+SMALL_PLAN_AGE = 20.0
+"""The same for the plan of a fleet that is not large."""
+
+_STATES, _CALLS, _BEATS = 1, 2, 3
+"""How many parts of a `FleetDigest` are compared."""
 
 
 class CachedFleet(NamedTuple):
@@ -28,35 +32,44 @@ class CachedFleet(NamedTuple):
 
 
 class FleetCache:
-    """The fleet that was read last; used in one thread only."""
+    """The fleet that was read last; used in one thread, and with one of its two methods."""
 
     def __init__(self, control: Control) -> None:
         self._fleets = control.store.fleet
         self._clock = control.clock
         self._last: CachedFleet | None = None
-        self._digest: object = None
-        """That of `_last`, if the fleet is large."""
+        self._digest = FleetDigest(None, None, None)
+        """That of `_last`."""
         self._read_at = self._changed_at = 0.0
 
-    def read(self, queues: int = 0) -> CachedFleet:
-        """Return the present fleet; the measurements of its workers may be `MAX_AGE` old.
+    def for_plan(self, *, with_calls: bool) -> CachedFleet:
+        """Return the present fleet; the calls of its workers may be old unless `with_calls`."""
+        max_age = MAX_AGE if self._is_large(0) else SMALL_PLAN_AGE
+        return self._read(_CALLS if with_calls else _STATES, RESTS_AFTER, max_age)
 
-        `queues` is the number of queues, if the caller has work for each after a new reading.
-        """
+    def for_measuring(self, queues: int) -> CachedFleet:
+        """Return the present fleet; the measurements of a large one may be `MAX_AGE` old."""
+        if self._is_large(queues):
+            return self._read(_CALLS, RESTS_AFTER, MAX_AGE)
+        return self._read(_BEATS, 0.0, MAX_AGE)
+
+    def _is_large(self, queues: int) -> bool:
+        return self._last is not None and max(len(self._last.fleet.processors), queues) >= LARGE
+
+    def _read(self, parts: int, rests_after: float, max_age: float) -> CachedFleet:
         last = self._last
+        known = astuple(self._digest)[:parts]
         now = self._clock.monotonic()
-        if last is not None and self._may_rest(now):
+
+        may_rest = self._read_at - self._changed_at >= rests_after
+        if last is not None and may_rest and now - self._read_at < max_age:
             agents, digest = self._fleets.digest()
-            if digest == self._digest:
+            if astuple(digest)[:parts] == known:
                 return CachedFleet(replace(last.fleet, agents=agents), last.reading)
-        is_large = last is not None and max(len(last.fleet.processors), queues) >= LARGE
-        fleet, present = self._fleets.with_digest() if is_large else (self._fleets.snapshot(), None)
-        if present is None or present != self._digest:
+
+        fleet, self._digest = self._fleets.with_digest()
+        if astuple(self._digest)[:parts] != known:
             self._changed_at = now
-        self._digest = present
         self._read_at = now
         self._last = CachedFleet(fleet, last.reading + 1 if last else 1)
         return self._last
-
-    def _may_rest(self, now: float) -> bool:
-        return self._read_at - self._changed_at >= RESTS_AFTER and now - self._read_at < MAX_AGE

@@ -13,6 +13,7 @@ from flowctl.model.addresses import QueueName, dead_queue, processor_of
 from flowctl.model.calls.queue_switches import Switches
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.naming import with_queue
+from flowctl.model.networks.nodes import HOLDING
 from flowctl.services.control import Control
 from flowctl.services.queues.queues import specs_of
 lazy from flowctl.planning import socket_state
@@ -43,12 +44,15 @@ class CachedFlows(Struct, frozen=True, kw_only=True):
     """The socket that each queue of `consumers` leads to, as `processor.socket`."""
     held: frozenset[QueueName] = frozenset()
     """The queues whose messages a user keeps waiting, for example by a pause."""
+    holding: tuple[QueueName, ...] = ()
+    """The sockets of approvals, events and waits."""
 
 
 class FlowCache:
     """The flows read last; thread-safe."""
 
-    def __init__(self, control: Control) -> None:
+    def __init__(self, control: Control, max_age: float = REVISION_MAX_AGE) -> None:
+        self._max_age = max_age
         self._store = control.store
         self._clock = control.clock
         self._lock = threading.Lock()
@@ -63,9 +67,9 @@ class FlowCache:
         return revision
 
     def fresh(self) -> CachedFlows:
-        """Return the flows, at most `REVISION_MAX_AGE` old."""
+        """Return the flows, at most `max_age` seconds old."""
         revision, at = self._noted
-        if self._clock.monotonic() - at > REVISION_MAX_AGE:
+        if self._clock.monotonic() - at > self._max_age:
             revision = self._store.revision()
         with self._lock:
             if self._model is None or self._model.revision != revision:
@@ -102,7 +106,15 @@ class FlowCache:
             expiring=tuple(self._store.queue_traits.expiring()),
             targets=targets,
             held=_held_queues(processors, consumers, targets),
+            holding=_holding_sockets(processors, sockets),
         )
+
+
+def _holding_sockets(
+    processors: Sequence[Processor], sockets: Sequence[Socket]
+) -> tuple[QueueName, ...]:
+    names = {(each.network, each.name) for each in processors if each.spec.type in HOLDING}
+    return tuple(socket.queue for socket in sockets if (socket.network, socket.processor) in names)
 
 
 def _held_queues(

@@ -3,9 +3,12 @@
 A message in such a queue goes to a worker at once, or starts one if the processor is idle. Either
 changes the record of that worker. Until then the queues stay empty, unless an operator or an outage
 interferes. So they are checked in turns, and a host may have thousands of them at little cost.
+
+RabbitMQ is asked for each queue separately. So the empty queues of a processor are also checked in
+turns while it has few calls, and room for more: these queues are *calm*.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 
@@ -13,7 +16,7 @@ from flowctl.broker.base import Depth
 from flowctl.model.addresses import QueueName, is_dead
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.cluster.placement import Fleet
-from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.flow import Processor, SocketSpec
 from flowctl.model.networks.nodes import HOLDING
 from flowctl.model.states import AgentStatus, WorkerStatus
 from flowctl.services.leader.fleet_cache import CachedFleet
@@ -28,6 +31,8 @@ ROUNDS = 24
 """Checks within which each quiet queue has its turn."""
 LEAST = 10
 """Quiet queues that are included in each check anyway."""
+FEW_CALLS = 2
+"""Calls for each queue between two checks, beyond which a processor may have a backlog unseen."""
 
 
 class Turns:
@@ -48,9 +53,14 @@ class Turns:
 class QuietQueues:
     """The depths of all queues. One thread measures; others may read `names`."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, spares_broker: bool = False) -> None:
         self.names: frozenset[QueueName] = frozenset()
         """The queues that were quiet at the last measurement."""
+        self.calm: frozenset[QueueName] = frozenset()
+        """Those that were calm; none unless `spares_broker`."""
+        self._spares_broker = spares_broker
+        self._ended: dict[tuple[str, int], int] = {}
+        """The calls that each process of a worker had ended then."""
         self._depths: Mapping[QueueName, Depth] = {}
         self._beats: Beats = {}
         self._revision = -1
@@ -76,6 +86,9 @@ class QuietQueues:
         owners = model.owners
 
         quiet = self.names if rests else self._still_quiet(model, fleet, beats)
+        if self._spares_broker and not rests:
+            self.calm = self._still_calm(model, fleet)
+        quiet |= self.calm
         due = self._turns.take(quiet)
         skipped = quiet.difference(due)
 
@@ -86,13 +99,15 @@ class QuietQueues:
             else:
                 depths |= {name: self._depths[name] for name in skipped}
         except BaseException:
-            self.names = frozenset()
+            self.names = self.calm = frozenset()
+            self._depths = {}
             self._inputs = None
             raise
 
         if rests and depths == self._depths:
             return self._depths
 
+        self.calm = frozenset(name for name in self.calm if _is_quiet(name, depths.get(name)))
         self._inputs = inputs
         self._depths = depths
         self._beats = beats
@@ -103,6 +118,29 @@ class QuietQueues:
             if owners[name] in beats and _is_quiet(name, depth)
         )
         return depths
+
+    def _still_calm(self, model: CachedFlows, fleet: Fleet) -> frozenset[QueueName]:
+        """Return the empty queues of the processors that would take their next messages at once."""
+        before = self._ended
+        self._ended = {(worker.name, worker.pid): _count_ended(worker) for worker in fleet.workers}
+        if fleet.revision != self._revision:  # a running worker may have stopped consuming
+            return frozenset()
+
+        calls = Counter[Key]()
+        for worker in fleet.workers:
+            ended = _count_ended(worker) - before.get((worker.name, worker.pid), 0)
+            calls[worker.network, worker.processor] += ended
+
+        queues = Counter(model.consumers.values())
+        roomy = {key for key in _with_room(fleet) if calls[key] <= FEW_CALLS * queues[key]}
+        delaying = {(s.network, s.name) for s in model.sockets if _delays_own_calls(s.spec)}
+        return frozenset(
+            name
+            for name, key in model.consumers.items()
+            if key in roomy and name not in model.held
+            if (key[0], model.targets[name]) not in delaying
+            if _is_quiet(name, self._depths.get(name))
+        )
 
     def _still_quiet(self, model: CachedFlows, fleet: Fleet, beats: Beats) -> frozenset[QueueName]:
         """Return the quiet queues of the processors whose workers have reported nothing since."""
@@ -147,6 +185,32 @@ def is_free(worker: Worker) -> bool:
     """Return whether a worker would run the next message at once."""
     is_serving = worker.status is WorkerStatus.RUNNING and worker.executors > 0
     return is_idle(worker) or (is_serving and not worker.busy and not worker.reason)
+
+
+def _count_ended(worker: Worker) -> int:
+    return worker.call_report.ended if worker.call_report else 0
+
+
+def _with_room(fleet: Fleet) -> set[Key]:
+    """Return the processors of which all workers serve, and each could begin another call."""
+    running = {agent.name for agent in fleet.agents if agent.status is AgentStatus.RUNNING}
+    calls_per_executor = {
+        (processor.network, processor.name): processor.spec.calls_per_executor
+        for processor in fleet.processors
+        if not (processor.spec.rate or processor.spec.type in HOLDING)
+    }
+
+    has_room: dict[Key, bool] = {}
+    for worker in fleet.workers:
+        key = worker.network, worker.processor
+        is_serving = worker.agent in running and worker.status is WorkerStatus.RUNNING
+        is_full = worker.busy >= worker.executors * calls_per_executor.get(key, 0)
+        has_room[key] = has_room.get(key, True) and is_serving and not (is_full or worker.reason)
+    return {key for key, is_true in has_room.items() if is_true}
+
+
+def _delays_own_calls(socket: SocketSpec) -> bool:
+    return bool(socket.rate or socket.has_partitions or socket.batch)
 
 
 def _delays_calls(processor: Processor) -> bool:

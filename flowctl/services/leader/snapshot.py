@@ -42,7 +42,8 @@ class SnapshotReader:
         self._flow_cache = flow_cache
         self._fleet_cache = FleetCache(control)
         self._good_for = good_for
-        self.quiet = QuietQueues()
+        # The embedded broker answers for all queues with one statement.
+        self.quiet = QuietQueues(spares_broker=not control.settings.broker.startswith("embedded:"))
         self._taken: tuple[float, Snapshot] | None = None
 
     def current(self) -> Snapshot:
@@ -51,7 +52,7 @@ class SnapshotReader:
         if self._taken is not None and now - self._taken[0] < self._good_for:
             return self._taken[1]
         model = self._flow_cache.fresh()
-        cached = self._fleet_cache.read(len(model.owners))
+        cached = self._fleet_cache.for_measuring(len(model.owners))
         current = Snapshot(model, cached.fleet, *self._queues(model, cached), cached.reading)
         self._taken = now, current
         return current

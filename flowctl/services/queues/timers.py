@@ -120,6 +120,11 @@ class CancelledTimers:
         Later keys are not added: while failures keep closing parts, the newest is never confirmed.
         """
 
+    @property
+    def awaits_workers(self) -> bool:
+        """Whether the last run has left cancellations that workers have yet to confirm."""
+        return self._unapplied is not None
+
     def run(self, revision: int) -> int:
         """Apply new cancellations, each of which changes the revision; return how many calls."""
         store = self._control.store

@@ -8,7 +8,7 @@ import random
 import re
 import socket
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, suppress
 from math import ceil
 from typing import Any
@@ -46,6 +46,7 @@ from flowctl.state.db.drivers import (
     DriverError,
     Kind,
     Mode,
+    Topic,
     json_rows,
 )
 from flowctl.state.db.postgres_deletion import deletion
@@ -87,7 +88,7 @@ _CONNECTION = {
     "keepalives_count": "3",
     "tcp_user_timeout": "20000",
 }
-_CHANNEL = "flowctl"
+_CHANNELS = {Topic.CHANGE: "flowctl", Topic.DUE: "flowctl_due"}
 _IDENTITY = "(%s, attname) FROM pg_attribute WHERE attrelid = %s::regclass AND attidentity <> ''"
 _AGAIN = {"40001", "40P01", "55P03", "57014"}
 """SQLSTATEs of a serialization failure, a deadlock, a lock timeout and a cancelled statement."""
@@ -139,18 +140,20 @@ _HINT = " Is the server running on that host and accepting TCP/IP connections?"
 class _Notifications:
     """A separate connection that only listens."""
 
-    def __init__(self, connection: Any) -> None:
+    def __init__(self, connection: Any, topics: Collection[Topic]) -> None:
         self._connection = connection
         connection.autocommit = True
-        connection.cursor().execute(f"LISTEN {_CHANNEL}")
+        connection.cursor().execute("; ".join(f"LISTEN {_CHANNELS[topic]}" for topic in topics))
         self.is_reliable = not is_pooled(connection.cursor())
 
     def fileno(self) -> int:
         return int(self._connection.fileno())
 
-    def take(self) -> None:
+    def take(self) -> set[Topic]:
         self._connection.poll()
+        names = {notification.channel for notification in self._connection.notifies}
         self._connection.notifies.clear()
+        return {topic for topic, name in _CHANNELS.items() if name in names}
 
     def close(self) -> None:
         self._connection.close()
@@ -391,13 +394,13 @@ class PostgresDriver(Driver):
             if (last := cursor.fetchone()[0]) > 0:
                 cursor.execute("SELECT setval(%s, %s)", (sequence, last))
 
-    def notify(self, cursor: Any) -> None:
+    def notify(self, cursor: Any, topic: Topic = Topic.CHANGE) -> None:
         """Send a notification; the server delivers one per committed transaction."""
-        cursor.execute(f"NOTIFY {_CHANNEL}")
+        cursor.execute(f"NOTIFY {_CHANNELS[topic]}")
 
-    def listen(self) -> Channel:
+    def listen(self, topics: Collection[Topic]) -> Channel:
         """Open a separate connection: the store's may belong to a pooler."""
-        return _Notifications(self._log_in(self._dsn))
+        return _Notifications(self._log_in(self._dsn), topics)
 
     def transaction_outcome(self, cursor: Any, transaction: str) -> bool | None:
         """Query the commit log of the server.

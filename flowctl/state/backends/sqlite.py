@@ -10,7 +10,7 @@ import os
 import shutil
 import sqlite3
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from itertools import accumulate
@@ -32,6 +32,7 @@ from flowctl.state.db.drivers import (
     DriverError,
     Kind,
     Mode,
+    Topic,
 )
 
 _BLOCK = 100
@@ -66,8 +67,8 @@ class _SqliteConnection(sqlite3.Connection):
 
     gate: Gate
     inode = 0
-    has_news = False
-    """Whether listeners are to be notified at the end of the present transaction."""
+    news: frozenset[Topic] = frozenset()
+    """What listeners are to be notified of at the end of the present transaction."""
     synchronous = ""
     """Present value of the pragma; empty before it is set."""
     busy_timeout = DATABASE_TIMEOUT
@@ -79,19 +80,26 @@ class _SqliteConnection(sqlite3.Connection):
             self.close()
 
 
+_SIGNS = {Topic.CHANGE: b".", Topic.DUE: b"!"}
+_ENDINGS = {Topic.CHANGE: "", Topic.DUE: ".due"}
+"""For each topic, the byte of a notification, and how the names of its listeners' pipes end."""
+
+
 class _ChangePipe:
     """A pipe on which other processes of this host announce changes."""
 
     is_reliable = True
 
-    def __init__(self, folder: Path) -> None:
-        self._path, self._number = wakeup.open_pipe_in(folder, new_id())
+    def __init__(self, folder: Path, topics: Collection[Topic]) -> None:
+        ending = "".join(_ENDINGS[topic] for topic in topics)
+        self._path, self._number = wakeup.open_pipe_in(folder, new_id() + ending)
 
     def fileno(self) -> int:
         return self._number
 
-    def take(self) -> None:
-        wakeup.drain(self._number)
+    def take(self) -> set[Topic]:
+        signs = wakeup.drain(self._number)
+        return {topic for topic, sign in _SIGNS.items() if sign in signs}
 
     def close(self) -> None:
         self._path.unlink(missing_ok=True)
@@ -231,9 +239,10 @@ class SqliteDriver(Driver):
         """Let the next writer continue, then send notifications."""
         connection = cursor.connection
         connection.gate.leave()
-        if connection.has_news:
-            connection.has_news = False
-            wakeup.notify_all(self._bells)
+        if news := connection.news:
+            connection.news = frozenset()
+            for topic in news:
+                wakeup.notify_all(self._bells, _SIGNS[topic], ending=_ENDINGS[topic])
 
     def check_space(self, cursor: Any) -> None:
         """Check the file system: a change without effect writes nothing."""
@@ -259,13 +268,13 @@ class SqliteDriver(Driver):
             cursor.execute("DELETE FROM sqlite_sequence WHERE name = ?", (table,))
             cursor.execute("INSERT INTO sqlite_sequence (name, seq) VALUES (?, ?)", (table, number))
 
-    def notify(self, cursor: Any) -> None:
+    def notify(self, cursor: Any, topic: Topic = Topic.CHANGE) -> None:
         """Notify at the end of the transaction; only processes of this host use the file."""
-        cursor.connection.has_news = True
+        cursor.connection.news |= {topic}
 
-    def listen(self) -> Channel:
+    def listen(self, topics: Collection[Topic]) -> Channel:
         """Open a separate pipe for notifications."""
-        return _ChangePipe(self._bells)
+        return _ChangePipe(self._bells, topics)
 
     def transaction_outcome(self, cursor: Any, transaction: str) -> bool | None:
         """Return False: a failed COMMIT of SQLite has no effect."""

@@ -161,6 +161,7 @@ class Approvals(Repository):
         first = _decisions(self.database, [decision.call_id])[decision.call_id]
         if (first.verdict, first.at) != (decision.verdict, decision.at):
             raise Conflict(f"call {decision.call_id} has a decision")
+        self.database.announce_due()
 
     @reading
     def decisions(self, ids: Collection[str]) -> dict[CallId, Decision]:
@@ -362,6 +363,8 @@ def _hold(database: Database, requests: Sequence[ApprovalRequest]) -> None:
 
     _forget_earlier_decisions(database, [call for call, _ in held])
     insert_held(database, held)
+    if held:  # for their timeouts, and the decisions below
+        database.announce_due()
     for chunk in chunks_by_size(rows, WITH_INPUT.index("input")):
         upsert(database, "call", WITH_INPUT, chunk, OUTCOME)
     put(database, [(request.record.id, sent) for request in requests for sent in request.outgoing])

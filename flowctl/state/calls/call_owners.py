@@ -134,6 +134,11 @@ class CallOwners(Repository):
 
     @reading
     def _has_unattended(self) -> bool:
+        # Usually no call is so old, and the whole statement takes long to generate.
+        is_old = CallRow.started_at < self.database.clock.now() - _LEASED_WITHIN
+        if not select(self.database, [CallRow.id], _IS_RUNNING, is_old, limit=1):
+            return False
+
         where = [_IS_RUNNING, *self._unattended_conditions()]
         return bool(select(self.database, [CallRow.id], *where, limit=1))
 

@@ -376,6 +376,8 @@ class Canvases:
         changes.nodes = []
         columns = ("canvas", "path", "total", "arrived", "due_at")
         insert_new(self._database, "canvas_node", columns, rows)
+        if has_deadlines:
+            self._database.announce_due()
         if changes.held:
             hold(self._database, changes.held)
             changes.held = []

@@ -124,6 +124,7 @@ def renew_deadlines(rows: CanvasRows, canvas: Canvas, steps: Sequence[Path]) -> 
         if isinstance(node, Deadline) and rows.running_branches(canvas.id, path) <= count:
             renewed = moment_of(node.at, now) + server_offset(database)
             update(database, CanvasNodeRow, _is_at(canvas.id, path), due_at=renewed)
+            database.announce_due()
 
 
 def server_offset(database: Database) -> timedelta:

@@ -83,6 +83,8 @@ def match(database: Database, arrivals: Collection[tuple[QueueName, str]]) -> No
             rows.append((event, Verdict.DELIVERED.value, "", wait, now, "", RESERVED))
 
     insert_new(database, "decision", _COLUMNS, rows)
+    if rows:
+        database.announce_due()
 
 
 def _find_free(

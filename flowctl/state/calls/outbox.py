@@ -248,6 +248,8 @@ def timers_of(messages: Sequence[Outgoing], since: datetime) -> list[Timer]:
 def put_timers(database: Database, timers: Sequence[Timer]) -> None:
     """Write timers; existing ones are unchanged."""
     insert_new(database, "timer", _TIMER_COLUMNS, [_timer_row(timer) for timer in timers])
+    if timers:
+        database.announce_due()
 
 
 def _timer_row(timer: Timer) -> tuple[object, ...]:

@@ -105,6 +105,8 @@ class Timers(Repository):
                 for chunk in chunks(values):
                     count += self._expedite([column.in_(chunk), *where], names, now)
 
+        if count:
+            self.database.announce_due()
         return count
 
     def _expedite(self, where: Sequence[Any], names: CancelledNames, now: datetime) -> int:
@@ -241,6 +243,7 @@ class Timers(Repository):
                 queue=target,
                 in_trash=int(is_trash(target)),
             )
+            self.database.announce_due()
 
         return len(rows)
 

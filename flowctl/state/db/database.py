@@ -38,13 +38,15 @@ from flowctl.base.system.backoff import Backoff
 from flowctl.base.system.polling import poll
 from flowctl.errors import FlowError, InvalidInput, OutcomeUnknown, SchemaMismatch, StateUnavailable
 from flowctl.state.db.account_payloads import PARTLY_VISIBLE, PayloadsHidden, with_visible_parts
-from flowctl.state.db.drivers import DATABASE_TIMEOUT, Driver, Kind, Mode
+from flowctl.state.db.drivers import DATABASE_TIMEOUT, Driver, Kind, Mode, Topic
 from flowctl.state.db.outage import Outage
 
 _RETRIES = Backoff(0.04, 0.5)
 _JITTER = 0.75
 CLOCK_INTERVAL = 10.0
 """Seconds after which the next unit of work reads the server's clock again."""
+ANNOUNCE_INTERVAL = 1.0
+"""Least seconds between two announcements of due times by one process."""
 _PROBE_TIMEOUT = 3.0
 _SEND_WRITE_TIMEOUT = 20.0
 """Seconds for one write of a send, which may be large; web servers end a request after 30."""
@@ -125,7 +127,7 @@ class Database(ProcessBound):
         """The worker process that publishes what is written to the outbox; empty elsewhere."""
         self._required_schema = required_schema
         self._timer = SystemClock()
-        self._clock_due = 0.0
+        self._clock_due = self._announce_after = 0.0
         self._partly_hidden: frozenset[str] = frozenset()
         """The tables of which the server has refused a column with payloads."""
         self.lost_at: float | None = None
@@ -238,6 +240,17 @@ class Database(ProcessBound):
             return self.clock.now()
 
         return SQL(self.driver.now)
+
+    def announce_due(self) -> None:
+        """Notify the scheduler of a new due time when the present transaction has taken effect.
+
+        Postgres commits notifying transactions one at a time. So most are omitted in a burst, and
+        the scheduler keeps looking for a while after each (`schedulerd/due_watch.py`).
+        """
+        now = self._timer.monotonic()
+        if now >= self._announce_after:
+            self.driver.notify(self.cursor(), Topic.DUE)
+            self._announce_after = now + ANNOUNCE_INTERVAL
 
     def close(self) -> None:
         """Close all connections; a later unit of work opens new ones."""

@@ -4,7 +4,7 @@ peewee only generates SQL. Connections, transactions and errors are handled here
 must survive a restart of the server and repeat whole units of work.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from enum import Enum
 from functools import lru_cache
@@ -30,6 +30,13 @@ class Mode(Enum):
     WRITE = "write"  # one transaction, on disk when it returns
     HOT = "hot"  # as WRITE, for idempotent units that must be fast
     LOSSY = "lossy"  # one transaction; a power cut may lose it: for telemetry only
+
+
+class Topic(Enum):
+    """What a notification is about."""
+
+    CHANGE = "change"  # the desired state, or a request to a daemon
+    DUE = "due"  # a new timer, deadline, timeout or decision; only schedulers listen
 
 
 class Kind(Enum):
@@ -82,7 +89,7 @@ class Channel(Protocol):
         """Return the descriptor to wait on."""
         ...
 
-    def take(self) -> None:
+    def take(self) -> set[Topic]:
         """Read pending notifications; raises an error of the driver if the connection is lost."""
         ...
 
@@ -178,11 +185,11 @@ class Driver(Protocol):
         """Number new rows of a table from after `number` and after those that it has."""
         ...
 
-    def notify(self, cursor: Any) -> None:
+    def notify(self, cursor: Any, topic: Topic = Topic.CHANGE) -> None:
         """Notify all listeners when the present transaction has taken effect."""
         ...
 
-    def listen(self) -> Channel:
+    def listen(self, topics: Collection[Topic]) -> Channel:
         """Open a channel for these notifications.
 
         Raises an error of the driver, or OSError, if that is impossible now.

@@ -1,39 +1,42 @@
 """Shows whether the fleet has changed, at a fraction of the cost of reading it."""
 
 from collections.abc import Sequence
+from functools import cache
 
 from msgspec.structs import replace
 
 from flowctl.model.cluster.fleet import Agent
+from flowctl.model.cluster.placement import FleetDigest
 from flowctl.state.db.database import Database
-from flowctl.state.db.rows import select
-from flowctl.state.db.tables import CounterRow, WorkerRow, column_names
-
-Digest = tuple[object, ...]
+from flowctl.state.db.tables import WorkerRow, column_names
 
 _IDENTITY = ("id", "name", "receipt", "created_at", "updated_at", "network", "processor", "agent")
 _MEASUREMENTS = ("heartbeat_at", "cpu_percent", "memory")
-_OBSERVED = {
-    "processor": ("status", "error", "deployed_cpus", "running_cpus"),
-    "deployment": ("status", "reason", "failed_version"),
-    "worker": tuple(
-        name for name in column_names(WorkerRow) if name not in (*_IDENTITY, *_MEASUREMENTS)
-    ),
-}
-"""By table, the columns that change without a new revision."""
+_CALLS = ("busy", "call_report")
+_OF_WORKERS = (*_IDENTITY, *_MEASUREMENTS, *_CALLS)
+_PARTS = (
+    ("processor", ("status", "error", "deployed_cpus", "running_cpus")),
+    ("deployment", ("status", "reason", "failed_version")),
+    ("worker", tuple(name for name in column_names(WorkerRow) if name not in _OF_WORKERS)),
+    ("worker", _CALLS),
+    ("worker", _MEASUREMENTS),
+)
+"""The tables with the columns that change without a new revision."""
 
 
-def read_digest(database: Database, agents: Sequence[Agent]) -> Digest:
-    """Return a value that changes with the fleet, except with heartbeats and their measurements."""
-    revision = select(database, [CounterRow.value], CounterRow.name == "revision")
-    states = [_digest_of(database, table, names) for table, names in _OBSERVED.items()]
-    return revision, states, [_without_measurements(agent) for agent in agents]
+def read_digest(database: Database, agents: Sequence[Agent]) -> FleetDigest:
+    """Return the digest of the fleet with these agents, from one statement."""
+    *states, calls, beats = database.execute(_statement(database.driver.digest)).fetchone()
+    return FleetDigest((*states, *map(_without_measurements, agents)), calls, beats)
 
 
-def _digest_of(database: Database, table: str, columns: Sequence[str]) -> object:
-    names = ", ".join(f'"{name}"' for name in ("id", *columns))
-    aggregate = database.driver.digest.format(names)
-    return database.execute(f"SELECT {aggregate} FROM {table}").fetchone()[0]
+@cache
+def _statement(aggregate: str) -> str:
+    queries = ["SELECT value FROM counter WHERE name = 'revision'"]
+    for table, columns in _PARTS:
+        names = ", ".join(f'"{name}"' for name in ("id", *columns))
+        queries.append(f"SELECT {aggregate.format(names)} FROM {table}")
+    return "SELECT " + ", ".join(f"({query})" for query in queries)
 
 
 def _without_measurements(agent: Agent) -> tuple[object, ...]:

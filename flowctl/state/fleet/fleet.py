@@ -11,7 +11,7 @@ from peewee import SQL
 from flowctl.base.text.formatting import plural
 from flowctl.errors import Refused
 from flowctl.model.cluster.fleet import Agent, Deployment, Node, Worker
-from flowctl.model.cluster.placement import Assignment, Fleet, PlacementStep
+from flowctl.model.cluster.placement import Assignment, Fleet, FleetDigest, PlacementStep
 from flowctl.model.cluster.reports import AgentBeat, WorkerBeat
 from flowctl.model.networks.flow import AgentSpec, Processor, SocketSpec
 from flowctl.model.networks.reservations import Reservation
@@ -68,7 +68,7 @@ from flowctl.state.db.tables import (
 )
 from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.state.fleet.assignments import assignments
-from flowctl.state.fleet.digest import Digest, read_digest
+from flowctl.state.fleet.digest import read_digest
 from flowctl.state.fleet.placement import calls_per_executor, place, reservations
 from flowctl.state.fleet.worker_beats import write_beats
 from flowctl.state.networks.flow_queries import OwnSocket, with_sockets
@@ -425,14 +425,14 @@ class Fleets(Repository):
         release_ended(self.database, name)
         delete(self.database, WorkerRow, WorkerRow.name == name)
 
-    @snapshot
-    def digest(self) -> tuple[tuple[Agent, ...], Digest]:
+    @reading
+    def digest(self) -> tuple[tuple[Agent, ...], FleetDigest]:
         """Return the agents, and a value that shows whether a snapshot has changed."""
         agents = tuple(self.agents())
         return agents, read_digest(self.database, agents)
 
     @snapshot
-    def with_digest(self) -> tuple[Fleet, Digest]:
+    def with_digest(self) -> tuple[Fleet, FleetDigest]:
         """Return a snapshot and its digest."""
         fleet = self.snapshot()
         return fleet, read_digest(self.database, fleet.agents)

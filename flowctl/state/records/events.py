@@ -32,7 +32,7 @@ from flowctl.model.cluster.alerts import CHANGE
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import check_term, expire, load, select, within, write_events
+from flowctl.state.db.rows import cached_sql, check_term, expire, load, select, within, write_events
 from flowctl.state.db.tables import CounterRow
 from flowctl.state.db.traffic_tables import EventRow
 from flowctl.state.db.transaction_ids import NEXT_ID, TransactionIds
@@ -234,8 +234,12 @@ class Events(Repository):
             first = query.where(EventRow.at >= since, *_stable_condition(self.database))
             if rows := self.database.rows(first.order_by(*order).limit(1)):
                 return Mark(int(rows[0][0]), rows[0][1] - 1)
-        last = query.where(*(_stable_condition(self.database) or [SQL("1 = 1")]))
-        rows = self.database.rows(last.order_by(*(column.desc() for column in order)).limit(1))
+
+        def last() -> Any:
+            stable = query.where(*(_stable_condition(self.database) or [SQL("1 = 1")]))
+            return stable.order_by(*(column.desc() for column in order)).limit(1)
+
+        rows = self.database.execute(*cached_sql(self.database, ("mark",), [1], last)).fetchall()
         return Mark(int(rows[0][0]), rows[0][1]) if rows else Mark()
 
     @reading

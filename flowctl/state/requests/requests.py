@@ -36,7 +36,7 @@ class Requests(Repository):
         """Add a request and wake the daemons; delete expired ones."""
         if request.kind is RequestKind.QUEUE:  # not every daemon has to read its state again
             self.database.driver.notify(self.database.cursor())
-        else:
+        elif request.kind is not RequestKind.USAGE:  # agents look for that when it matters
             bump_revision(self.database)
         delete(self.database, DaemonRequestRow, DaemonRequestRow.expires_at < now)
         insert(self.database, DaemonRequestRow, [structs.asdict(request)])

@@ -568,14 +568,15 @@ def test_heartbeats_are_periodic_and_changes_are_sent_immediately() -> None:
     beats, seen = len(play.beats), len(play.seen)
     play.lives(20)
     assert len(play.beats) - beats == 10
-    assert len(play.seen) - seen == 1, "after ten seconds without calls"
-    play.lives(20)
-    assert len(play.seen) - seen == 2, "then every thirty"
+    assert len(play.seen) - seen == 2, "until a measurement covers ten seconds without calls"
+    play.lives(30)
+    assert len(play.seen) - seen == 3, "then every thirty"
     assert play.seen[-1].measure
     for calls in range(10):
         play.now += 1.0
         play.writes(PARSE, WorkerStatus.RUNNING, calls=calls)
-    assert len(play.seen) - seen == 7
+    assert len(play.seen) - seen == 8
+    assert sum(news.measure for news in play.seen[-5:]) == 1, "short calls are measured rarely"
     play.writes(PARSE, WorkerStatus.RUNNING, executors=1)
     news = play.seen[-1]
     assert not news.measure

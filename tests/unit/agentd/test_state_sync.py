@@ -25,7 +25,7 @@ from agentd.supervisor.event_sources import QueueItem
 from flowctl.base.config.settings import load
 from flowctl.errors import FlowError, NotFound, SchemaMismatch, StateUnavailable
 from flowctl.model.cluster.reports import WorkerBeat
-from flowctl.model.cluster.requests import FOR_AGENTS
+from flowctl.model.cluster.requests import FOR_AGENTS, RequestKind
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from tests.support.agent_transcript import make_assignment
 from tests.support.fleets import agent
@@ -178,9 +178,9 @@ def test_assignments_are_listed_at_start_on_change_and_periodically(bench: Bench
     assert bench.turn() == has_assignments
 
 
-def test_unchanged_assignments_with_many_sockets_are_listed_twice_a_minute(bench: Bench) -> None:
+def test_unchanged_assignments_with_many_sockets_are_listed_once_a_minute(bench: Bench) -> None:
     bench.store.assignments = lambda _name: [replace(make_assignment(), sockets=(None,) * 60)]
-    assert sum(len(bench.turn()) for _ in range(4 * 60)) == 2
+    assert sum(len(bench.turn()) for _ in range(4 * 120)) == 2
 
 
 def test_log_requests_are_forwarded_with_each_listing(bench: Bench) -> None:
@@ -388,3 +388,17 @@ def test_shutdown_wait_is_bounded(bench: Bench) -> None:
     bench.state_sync.send(ReportAgent(AgentStatus.STOPPED, "bye"))
     bench.state_sync.stop(20)
     assert not bench.state_sync.is_alive()
+
+
+@pytest.mark.parametrize("is_watched", [False, True])
+def test_a_worker_is_measured_for_each_report_while_somebody_watches(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch, is_watched: bool
+) -> None:
+    monkeypatch.setattr("agentd.host.resources._SHORTEST_PERIOD", 0.0)
+    bench.store.open = lambda kinds, _now: ["watch"] * (is_watched and kinds == [RequestKind.USAGE])
+    measured = []
+    for measure in (True, False):
+        bench.state_sync.send(ReportWorker(BEAT, (os.getpid(),), measure=measure))
+        bench.turn()
+        measured.append(bench.state_sync._meters[BEAT.name].last)
+    assert (measured[0] is not measured[1]) is is_watched

@@ -108,4 +108,4 @@ def test_recheck_is_soon_while_messages_wait_in_a_side_queue(declare, sync, monk
     assert sync.rest() == SOON
     monkeypatch.setattr("schedulerd.queues.queues.restore_messages", lambda *_: True)
     sync.run()
-    assert sync.rest() == LONGEST
+    assert sync.rest() > LONGEST

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
+from flowctl.model.cluster.fleet import CallReport
 from flowctl.model.ids import RunId
 from flowctl.model.networks.limits import Scale
 from flowctl.model.states import AgentStatus, WorkerStatus
@@ -184,3 +185,26 @@ def test_autoscaling_measures_a_free_worker_only_after_a_report(stand: Stand) ->
 
     stand.report("p20", pid=7, busy=1)
     assert [is_measured(), is_measured()] == [True, True]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("busy", "calls", "is_queried"),
+    [(1, 2, False), (2, 2, True), (1, 3, True)],
+    ids=["room", "no room", "many calls"],
+)
+def test_rabbitmq_is_spared_the_queues_of_a_worker_with_few_calls_and_room(
+    stand: Stand, busy: int, calls: int, is_queried: bool
+) -> None:
+    stand.reader.quiet = quiet_queues.QuietQueues(spares_broker=True)
+    for step in range(3):
+        report = CallReport(ended=step * calls)
+        stand.report("p20", pid=7, executors=2, busy=busy, call_report=report)
+        stand.check()
+    assert (QUEUE in stand.queried) is is_queried
+
+    stand.control.store.traffic.parked.add([stores.outgoing("letter", DEAD)])
+    stand.depths[QUEUE] = Depth(ready=9, consumers=1)
+    stand.report("p20", pid=7, executors=2, busy=2)
+    depths = stand.check()
+    assert (depths[QUEUE].ready, depths[DEAD].ready) == (9, 1)

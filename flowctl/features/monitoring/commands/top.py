@@ -32,7 +32,7 @@ from flowctl.output.render.basics.table import Table
 from flowctl.services.control import Control
 from flowctl.services.object_names import refuse_unknown
 lazy from flowctl.features.monitoring.commands.charts import show_charts
-lazy from flowctl.features.monitoring.services import queue_rates, resource_usage
+lazy from flowctl.features.monitoring.services import queue_rates, resource_usage, usage_watch
 
 app = command_app()
 
@@ -83,7 +83,7 @@ def top(
         refuse_unknown(control)
         read_tables = _reader(control, what)
         if follow:
-            watch_all(control, read_tables, flags)
+            watch_all(control, partial(_read_watched, control, read_tables), flags)
         elif what:
             show_table(read_tables()[0], flags)
         else:
@@ -94,6 +94,11 @@ def _tables(control: Control, names: Iterable[str]) -> list[Table]:
     """Return the selected tables, the busiest objects first; shared data is read once."""
     rates = queue_rates.list_rates(control)
     return [wording.table(control, _table(control, name, rates)) for name in names]
+
+
+def _read_watched(control: Control, read_tables: Callable[[], list[Table]]) -> list[Table]:
+    usage_watch.renew(control)
+    return read_tables()
 
 
 def _reader(control: Control, what: str) -> Callable[[], list[Table]]:

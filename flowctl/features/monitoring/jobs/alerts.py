@@ -5,6 +5,7 @@ too.
 """
 
 import logging
+from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from math import inf
@@ -100,6 +101,8 @@ class AlertMonitor:
 
         self._without_work: tuple[object, Readings] = None, {}
         """The last inputs and results of `_read_flows`, if no call ran or waited."""
+        self._without_troubles: deque[object] = deque(maxlen=2)
+        """The inputs of the last passes, if `_read_troubles` found nothing in them."""
 
     def run(self, now: datetime) -> int:
         """Measure, raise and clear; return the number of changes."""
@@ -108,17 +111,16 @@ class AlertMonitor:
         moment = self._control.clock.monotonic()
         snapshot = self._snapshots.current()
 
-        tasks = self._failures.read(self._control)
+        tasks, troubles = self._read_troubles(snapshot, now)
         failures = checks.recent_failures(self._control, tasks)
         report = self._control.store.scheduling.extensions()
         described = {
-            **dict(self._canaries(snapshot, now)),
+            **troubles,
             **extension_readings(report, snapshot.fleet.agents),
-            **self._failed_runs.read(),
             **self._skips.read(now),
             **task_readings(tasks, active.values()),
             **backup_readings(self._control.store.backups.records(), now),
-            **self._members.read(snapshot.fleet.agents),
+            **self._members.read(snapshot.fleet.agents, is_blocked=bool(snapshot.blocked)),
         }
         if self._members.has_several_nodes:
             described |= self._stranded.read(
@@ -142,6 +144,7 @@ class AlertMonitor:
 
         if new or cleared:
             self._control.store.alerts.change(new, cleared, term=self._term)
+            self._adaptors.note_changes()
             for alert in new:
                 log.warning("alert %s: %s", alert.rule, alert.sentence)
 
@@ -151,6 +154,24 @@ class AlertMonitor:
         if _can_work(snapshot):
             self._adaptors.call_watchdogs()
         return len(new) + len(cleared)
+
+    def _read_troubles(
+        self, snapshot: Snapshot, now: datetime
+    ) -> tuple[task_failures.Failures, dict[Subject, tuple[float, str]]]:
+        """Return the failing tasks, and the readings of canaries and failed runs.
+
+        None of these appears without an event or a change of the fleet. Two passes must have found
+        nothing, because failed attempts are read from the samples of the pass before.
+        """
+        inputs = snapshot.reading, snapshot.depths, self._control.store.events.mark()
+        if self._without_troubles.count(inputs) == self._without_troubles.maxlen:
+            return {}, {}
+
+        tasks = self._failures.read(self._control)
+        readings = dict(self._canaries(snapshot, now)) | self._failed_runs.read()
+        has_rollouts = any(processor.rollout for processor in snapshot.fleet.processors)
+        self._without_troubles.append(None if tasks or readings or has_rollouts else inputs)
+        return tasks, readings
 
     def _update(
         self,
@@ -166,6 +187,8 @@ class AlertMonitor:
         changed = [new for old, new in zip(active, present, strict=True) if new != old]
         if changed or due:
             self._control.store.alerts.reword(changed, due, term=self._term)
+        if due:
+            self._adaptors.note_changes()
 
     def _read_flows(
         self,

@@ -45,6 +45,8 @@ MOST_CHANGES = 500
 """Begins and ends of alerts in one message."""
 MAX_BACKLOG = 100_000
 """Maximum events that wait for an adaptor; older ones are dropped."""
+_CHANNEL_REST = 25.0
+"""Seconds after which a channel without news gets a turn, also for mails that were deferred."""
 _REOPEN_AFTER = 10.0
 """Seconds until channels that could not be opened are tried again."""
 _MAX_RETRY_AFTER = 3600.0
@@ -187,6 +189,24 @@ class AlertAdaptor(Adaptor):
         self._sent_at = -inf
         self._delivered = 0
         """The ID of the last change that was sent, in case it could not be stored."""
+        self._news = 0
+        """How often this leader has stored changes of alerts."""
+        self._caught_up = (-1, -inf)
+        """That number and the time, when a turn last found no change."""
+
+    def note_changes(self) -> None:
+        """Note that changes of alerts were stored; the first after a rest waits for others."""
+        if self._caught_up[0] == self._news and self.source.channel:
+            self._due = max(
+                self._due, self._control.clock.monotonic() + self.source.channel.options.wait
+            )
+        self._news += 1
+
+    @property
+    def needs_turn(self) -> bool:
+        """Whether there may be changes to send, or it is time to make sure that there are none."""
+        news, at = self._caught_up
+        return news != self._news or self._control.clock.monotonic() - at >= _CHANNEL_REST
 
     def wait_for(self, earlier: AlertAdaptor) -> None:
         """Start after the running delivery of an adaptor, if both use the same position."""
@@ -218,6 +238,7 @@ class AlertAdaptor(Adaptor):
         term = self._term
         name = channel.identity
         options = channel.options
+        news = self._news
         channel.catch_up()
 
         # IDs of changes: those up to `sent` have arrived, and those up to `sending` may have.
@@ -228,6 +249,7 @@ class AlertAdaptor(Adaptor):
 
         is_repeated = sending > sent
         changes = alerts.changes(name, sent, MOST_CHANGES)
+        self._caught_up = (-1, -inf) if changes else (news, self._control.clock.monotonic())
         if changes and not is_repeated and self._control.clock.monotonic() < self._due:
             return
 
@@ -330,6 +352,16 @@ class Adaptors:
         if self._control.clock.monotonic() >= self._reopen_at:
             self.read_channels()
         return [*self._channels, *self._watchdogs]
+
+    def note_changes(self) -> None:
+        """Tell the channels that changes of alerts were stored."""
+        for channel in self._channels:
+            channel.note_changes()
+
+    def count_due(self) -> int:
+        """Return for how many adaptors `run` has work; nothing announces the events of calls."""
+        failing = sum(bool(adaptor.error) for adaptor in self.channels())
+        return len(self._for_events) + failing + sum(each.needs_turn for each in self._channels)
 
     def run(self) -> int:
         """Deliver to all adaptors; return their number.

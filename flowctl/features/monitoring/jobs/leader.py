@@ -22,6 +22,7 @@ def start(control: Control, snapshots: SnapshotReader, term: int) -> FeatureJobs
         "stats": Sampler(control, snapshots, term).run,
         "alerts": AlertMonitor(control, snapshots, adaptors, term).run,
         "adaptors": lambda _now: adaptors.run(),
+        "due adaptors": lambda _now: adaptors.count_due(),
         "channels": lambda _now: channel_trials.accept(control, adaptors, term),
     }
     return FeatureJobs(jobs, finish=adaptors.finish)

@@ -20,6 +20,10 @@ log = logging.getLogger(__name__)
 
 EVERY = 15.0
 """Seconds between two surveys, each of which connects to all members."""
+_RARELY = 120.0
+"""The same while each service has one member, which the scheduler's own connections watch."""
+_AMPLE_DISK = 16 << 30
+"""Free bytes that a server is not expected to fill within that time."""
 _MANAGEMENT_AGAIN = 300.0
 """Seconds until the next request for policies, or to a management API that has never answered."""
 
@@ -33,6 +37,7 @@ class MemberMeter:
         self._control = control
         self._readings: Described = {}
         self._surveyed_at = -inf
+        self._may_rest = False
         self._management_at = -inf
         self._has_management = False
         self._policies: Described = {}
@@ -42,10 +47,11 @@ class MemberMeter:
         self.has_listed_nodes = False
         """Whether the management API of RabbitMQ has listed the nodes for a survey."""
 
-    def read(self, agents: Sequence[Agent]) -> Described:
+    def read(self, agents: Sequence[Agent], *, is_blocked: bool) -> Described:
         """Return the value and the text of each metric of each member."""
         moment = self._control.clock.monotonic()
-        if moment - self._surveyed_at < scaled(EVERY):
+        every = _RARELY if self._may_rest and not is_blocked else EVERY
+        if moment - self._surveyed_at < scaled(every):
             return self._readings
         is_due = moment >= self._management_at
         management = accounts.configured_management() if is_due else None
@@ -53,6 +59,7 @@ class MemberMeter:
         self._surveyed_at = self._control.clock.monotonic()
         self.has_several_nodes |= sum(member.service == RABBITMQ for member in survey.members) > 1
         self.has_listed_nodes |= bool(survey.nodes)
+        self._may_rest = _are_single_and_well(survey.members)
         readings = dict(member_readings(survey.members, agents))
         readings |= self._read_replication(survey.members) | self._read_policies()
 
@@ -98,6 +105,14 @@ class MemberMeter:
         else:
             self._policies = {subject: (float(len(sentences)), "; ".join(sentences))}
         return self._policies
+
+
+def _are_single_and_well(members: Sequence[Member]) -> bool:
+    is_single = len({member.service for member in members}) == len(members)
+    return is_single and not any(
+        member.fault or (member.disk_free is not None and member.disk_free < _AMPLE_DISK)
+        for member in members
+    )
 
 
 def member_readings(

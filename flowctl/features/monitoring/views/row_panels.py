@@ -24,7 +24,7 @@ from flowctl.tui.core.detailed_list import RowPanel
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
 from flowctl.tui.views.details import sheet_lines
-lazy from flowctl.features.monitoring.services import metrics
+lazy from flowctl.features.monitoring.services import metrics, usage_watch
 lazy from flowctl.services.cluster import fleet
 lazy from flowctl.services.runs import activity
 
@@ -83,6 +83,7 @@ def _tags_note(queue: Sheet) -> str:
 
 
 def _executors(control: Control, agent: str) -> Table:
+    usage_watch.renew(control)
     table = executors(fleet.workers(control, agent=agent), control.clock.now(), with_apps=True)
     return in_order(table, ("pid", "task", "call_id", "started_at", "memory"))
 

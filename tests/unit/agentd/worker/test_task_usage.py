@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.executors import usage_meter
 from agentd.worker.executors.task_usage import KEPT, PEAK_PERIOD, TaskUsages
 from agentd.worker.executors.usage_meter import Holdings
 from agentd.worker.status_report import snapshot
@@ -49,6 +50,10 @@ PROGRAM = "import time\\nheld = b'x' * (80 << 20)\\nwhile time.process_time() < 
 def program(value): subprocess.run([sys.executable, "-c", PROGRAM], check=True)
 def short_program(value): subprocess.run([sys.executable, "-c", "b'x' * (40 << 20)"], check=True)
 def leave_thread(value): threading.Thread(target=burn, args=(0.5,), daemon=True).start()
+def leave_program(value):
+    code = PROGRAM + "print(flush=True)\\ntime.sleep(600)"
+    kept.append(subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE))
+    kept[-1].stdout.readline()
 def nap(value): time.sleep(1.5)
 def lasting_program(value): subprocess.run([sys.executable, "-c", PROGRAM + "time.sleep(600)"])
 """
@@ -260,3 +265,19 @@ def test_a_peak_and_then_an_unused_task_leave_the_report_but_held_memory_stays()
     assert peaks(PEAK_PERIOD) == {"leak": 5, "spike": 9}
     assert peaks(2 * PEAK_PERIOD) == {"leak": 5, "spike": 0}
     assert peaks(2 * KEPT) == {"leak": 5}
+
+
+@pytest.mark.slow
+def test_ordinary_calls_are_not_sampled_but_a_program_that_one_leaves_is_found(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stand = start()
+    stand.run("rows")
+    samples = []
+    search = usage_meter.descendant_usage
+    monkeypatch.setattr(usage_meter, "descendant_usage", lambda *a: samples.append(a) or search(*a))
+    stand.run("compute")
+    assert samples == []
+
+    stand.run("leave_program")
+    assert stand.usage("leave_program").memory >= 70 * MIB
