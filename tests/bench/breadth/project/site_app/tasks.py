@@ -1,0 +1,8 @@
+"""The task of the Django project."""
+
+from django.tasks import task
+
+
+@task
+def echo(value):
+    return value
