@@ -13,7 +13,7 @@ from pathlib import Path
 
 from agentd.execution.identity import Identity
 from agentd.execution.worker_timeouts import current
-from agentd.host.hidden_gpus import hide_gpus
+from agentd.host.hidden_gpus import hide_gpus, may_offer_gpus
 from agentd.worker.agent_signs import AgentSigns
 from agentd.worker.backup_reports import BackupReporter
 from agentd.worker.cancellation_watch import CancellationWatch
@@ -22,6 +22,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable, FlowError, QueueMismatch, Unavailable
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.placement import Assignment
+from flowctl.model.cluster.revisions import are_only_cancellations
 from flowctl.model.networks.flow import Plug, Task
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
@@ -192,6 +193,11 @@ class AssignmentWatcher:
         if is_quiet and wakeups == self._wakeups and not self._backups.is_pending:
             return
 
+        if self._follow_cancellations(revision):
+            self._revision = revision
+            self._wakeups = wakeups
+            return
+
         prepared = self._prepared
         self._prepared = None
         is_current = prepared is not None and prepared[0] == revision and not wakeups
@@ -220,6 +226,19 @@ class AssignmentWatcher:
         self._revision = revision
         self._assignment_read_at = now
         self._wakeups = wakeups
+
+    def _follow_cancellations(self, revision: int) -> bool:
+        """Read only the cancellations if nothing else has changed; return whether that was so."""
+        age = self._control.clock.monotonic() - self._assignment_read_at
+        is_due = age >= _RESTING_INTERVAL or self._backups.is_pending or self._is_declaring
+        if is_due or not are_only_cancellations(self._revision, revision):
+            return False
+        # The agent also wakes its workers when it has detected GPUs, which changes no revision.
+        if may_offer_gpus(self._identity):
+            return False
+
+        self._cancellations.read()
+        return True
 
     def _provide_queues(self, assignment: Assignment) -> bool:
         """Make sure that the queues exist; return False if they still have to be checked."""

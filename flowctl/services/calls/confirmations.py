@@ -39,10 +39,10 @@ def await_unconfirmed(control: Control, requested: Sequence[Request], until: flo
 
     def look(*, is_late: bool) -> ConditionState:
         nonlocal silent
-        while unended and _has_ended(control, unended[-1]):
+        silent = set(control.store.worker_reports.unconfirmed_workers(position))
+        while silent and unended and _has_ended(control, unended[-1]):
             unended.pop()
-        reports = control.store.worker_reports
-        silent = set(reports.unconfirmed_workers(position)) if unended else set()
+        silent = silent if unended else set()
         if is_late:  # after the confirmations: until then, calls may send others to further places
             silent = recipients.concerned(silent, unended)
         return ConditionState(not silent, "")

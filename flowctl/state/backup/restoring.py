@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 from flowctl.model.calls.messages import Outgoing
+from flowctl.model.cluster.revisions import are_only_cancellations
 from flowctl.model.states import ACTIVE
 from flowctl.state.calls.call_starts import mark_recovered
 from flowctl.state.calls.outbox import put_timers, timers_of
@@ -62,6 +63,8 @@ def continue_after(database: Database, former: Numbers) -> None:
     cursor = database.cursor()
     present = last_numbers(database)
     revision = max(former.revision, present.revision) + 1
+    if are_only_cancellations(former.revision, revision):
+        revision += 1
     update(database, CounterRow, [_REVISION], value=revision)
     term = max(former.term, present.term)
     if not update(database, LeaseRow, [_LEADER], term=term):  # the backup is older than any leader

@@ -23,7 +23,7 @@ from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.inputs import restore
 from flowctl.model.calls.messages import OMITTED
 from flowctl.model.calls.values import HIDDEN, MAX_LISTED_INPUT, Value
-from flowctl.model.ids import CallId, RunId, suggest_id
+from flowctl.model.ids import CallId, RunId, is_id, suggest_id
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.portable.formats.references import MARK
@@ -85,7 +85,7 @@ class Calls(Repository):
             )
 
         rows = read(CallRow.id == id_or_prefix)
-        if not rows and id_or_prefix:
+        if not rows and id_or_prefix and not is_id(id_or_prefix):
             rows = read((CallRow.id >= id_or_prefix) & (CallRow.id < id_or_prefix + "\U0010ffff"))
         if not rows:
             raise NotFound("call", id_or_prefix, near=suggest_id(id_or_prefix))

@@ -59,7 +59,7 @@ from flowctl.state.db.advisory_locks import lock_joins
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database, Repository, reading, writing
-from flowctl.state.db.rows import among, bump_revision, select, update, write_events
+from flowctl.state.db.rows import among, announce_cancellation, select, update, write_events
 from flowctl.state.db.traffic_tables import (
     IS_OPEN_CALL,
     IS_UNRUN,
@@ -94,7 +94,7 @@ class Cancels(Repository):
         Raises:
             Refused: it has ended, or does not wait for a worker.
         """
-        bump_revision(self.database)
+        announce_cancellation(self.database)
         now = self.database.clock.now()
         reopen_left_values(self.database, [call_id])
 
@@ -118,7 +118,7 @@ class Cancels(Repository):
     @writing
     def revoke(self, call_id: CallId, interrupts: bool, network: str) -> None:
         """Cancel a call for Celery's `revoke`, unless it has ended or is in another network."""
-        bump_revision(self.database)
+        announce_cancellation(self.database)
         has_ended = CallRow.id == call_id, CallRow.status.in_(sorted(TERMINAL))
         if not select(self.database, [CallRow.id], *has_ended):
             keys = keys_to_cancel(self.database, call_id, interrupts=interrupts)
@@ -176,7 +176,7 @@ class Cancels(Repository):
         """
         rows = CanvasRows(self.database)
         canvas = rows.lock([canvas_id]).get(canvas_id)
-        bump_revision(self.database)  # after the lock of the canvas, as in a commit
+        announce_cancellation(self.database)  # after the lock of the canvas, as in a commit
         if canvas is None:
             return False
         if has_succeeded(rows, canvas):
@@ -200,7 +200,7 @@ class Cancels(Repository):
         in_runs = among(self.database, CallRow.run_id, run_ids)
         ids = CallRow.select(CallRow.id).where(in_runs)
         canvases = self._lock_canvases(CanvasRow.id.in_(ids))
-        bump_revision(self.database)  # after the locks of the canvases, as in a commit
+        announce_cancellation(self.database)  # after the locks of the canvases, as in a commit
         reopen_left_values(self.database, ids)
 
         in_scope = [in_runs, *self._outside_of_clean_up(in_runs)]

@@ -91,7 +91,8 @@ class WorkerReports(Repository):
     @reading
     def unconfirmed_workers(self, position: int) -> list[str]:
         """Return the workers that have not confirmed the cancellations up to a position."""
-        return sorted(worker for worker, _, confirmed in self._positions() if confirmed < position)
+        positions = self._positions(enough=position)
+        return sorted(worker for worker, _, confirmed in positions if confirmed < position)
 
     @reading
     def unconcerned_workers(self, recipients: Collection[Recipient]) -> set[str]:
@@ -125,10 +126,11 @@ class WorkerReports(Repository):
             for recipient in recipients
         }
 
-    def _positions(self) -> list[tuple[str, str, int]]:
+    def _positions(self, enough: float = inf) -> list[tuple[str, str, int]]:
         """Return the workers that may start calls, with their networks and confirmed positions.
 
         One that has never confirmed any is left out: it reads all of them before its first message.
+        A position of at least `enough` may be lower than the true one.
         """
         live, expired = self._confirmations()
         allowed_networks = Accounts(self.database).limited_networks()  # empty means all
@@ -139,12 +141,12 @@ class WorkerReports(Repository):
         ]
         silent = [
             (worker, network, expired[worker, pid])
-            for worker, pid, network, deployment in self._serving_workers()
+            for worker, pid, network, deployment in (self._serving_workers() if expired else ())
             if (network, deployment) not in live and (worker, pid) in expired
         ]
         advance = cache(self._after_foreign_keys)
         return [
-            (worker, network, advance(network, confirmed))
+            (worker, network, confirmed if confirmed >= enough else advance(network, confirmed))
             for worker, network, confirmed in (*responding, *silent)
         ]
 

@@ -30,6 +30,7 @@ from flowctl.base.text.approval_links import hide_links
 from flowctl.errors import Conflict, InvalidInput, NotFound
 from flowctl.model.addresses import has_network, split_address
 from flowctl.model.calls.calls import Event
+from flowctl.model.cluster.revisions import CANCELLATION_STEP
 from flowctl.model.ids import new_id
 from flowctl.model.networks.naming import nearest
 from flowctl.state.db.bulk_sql import insert_new, insert_rows
@@ -354,6 +355,13 @@ def bump_revision(database: Database, network: str = "") -> None:
             revision=NetworkRow.revision + 1,
             **write_stamp(database),
         )
+
+
+def announce_cancellation(database: Database) -> None:
+    """Do the same as `bump_revision` for a cancellation, which changes no desired state."""
+    later = CounterRow.value + CANCELLATION_STEP
+    update(database, CounterRow, [CounterRow.name == "revision"], value=later)
+    database.driver.notify(database.cursor())
 
 
 def check_term(database: Database, term: int | None) -> None:

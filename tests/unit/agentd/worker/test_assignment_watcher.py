@@ -289,3 +289,30 @@ def test_workers_rarely_read_all_cancellations_again_and_not_together(
             item.tick()
     assert [len(times) for times in read.values()] == [2] * 4
     assert len({first for first, _ in read.values()}) > 1
+
+
+def test_a_cancellation_is_read_without_the_assignment_unless_that_has_changed_too(
+    control: Control, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store = control.store
+    identity = Identity(
+        worker="h1.shop.parse.worker.1", deployment="parse.deploy1", network="shop", agent="h1",
+        python="", paths=(), status=str(tmp_path / "w" / "status.json"),
+    )  # fmt: skip
+    dropped: list[str] = []
+    reads: list[object] = []
+    monkeypatch.setattr(type(store.fleet), "assignment", lambda *given: reads.append(given))
+    watcher = AssignmentWatcher(
+        control, identity, print, lambda ids, *_: dropped.extend(ids), print
+    )
+    watcher.tick()
+
+    store.traffic.cancels.cancel_run(RunId("r1"))
+    watcher.announce()
+    watcher.tick()
+    assert (dropped, len(reads)) == (["r1"], 1)
+
+    stores.apply(store, stores.shop())
+    store.traffic.cancels.cancel_run(RunId("r2"))
+    watcher.tick()
+    assert (dropped, len(reads)) == (["r1", "r2"], 2)
