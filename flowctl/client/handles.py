@@ -3,7 +3,7 @@
 A handle only needs the ID of the call; `Flow.handle` returns one in any process.
 """
 
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -21,13 +21,14 @@ from flowctl.model.calls.separate_runs import NO_SEPARATE_RUNS, SeparateRuns
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.cuts import Bounded, bounded
 from flowctl.model.ids import CallId
+from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.tasks import handles
 from flowctl.portable.tasks.handles import DeclaredTask, T_co
-from flowctl.services.calls.replies import PendingCall
+from flowctl.services.calls.replies import PendingCall, to_pending_call
 lazy from flowctl.base.caller_warnings import warn_caller
 lazy from flowctl.client import cut_warnings
 lazy from flowctl.model.calls import approvals as decisions
@@ -46,6 +47,7 @@ lazy from flowctl.services.calls import (
     run_summaries,
     streams,
 )
+lazy from flowctl.services.calls.read_ahead import ReadAhead
 lazy from flowctl.services.records import events, separate_runs, tags
 lazy from flowctl.services.runs import run_cancellations, run_results
 lazy from flowctl.services.runs.run_results import RunEnd
@@ -116,6 +118,8 @@ class Handle(handles.Handle[T_co]):
         self._record = record
         self._converter = converter
         self._yields = yields
+        self._read_ahead: tuple[ReadAhead, int] | None = None
+        """For a call of `send_many`: what reads the results of all, and its place among them."""
 
     @property
     def id(self) -> str:
@@ -136,6 +140,9 @@ class Handle(handles.Handle[T_co]):
         timeout = timeout_seconds(timeout)
         if self._has_failed:
             self._refresh(timeout)
+        if self._read_ahead and not self.is_known:
+            reader, place = self._read_ahead
+            self._pending.answer = reader.take(self._session.control, place)
         if self.is_known:
             return self._value()
         self._refuse_unrecorded()
@@ -274,6 +281,7 @@ class Handle(handles.Handle[T_co]):
         if self._record and not self._pending.expects_reply and not self._pending.poll(control):
             with suppress(NotFound):  # renamed or deleted: the call still gets an outcome
                 calls.refuse_unrecorded(control, self._record)
+            self._pending.was_just_polled = True
 
     def _late(self, timeout: float | None, reader: streams.StreamReader | None = None) -> TimedOut:
         """Return the error for a result, or the next value of `reader`, that is overdue."""
@@ -400,6 +408,20 @@ class Handle(handles.Handle[T_co]):
     async def acancel(self, *, run: bool = False) -> bool:
         """Do the same as `cancel`, without blocking the event loop."""
         return await in_thread(self.cancel, run=run)
+
+
+def handles_of_list(
+    session: ClientSession, record: Record, ids: Sequence[CallId], *converters: Converter
+) -> list[Handle[Any]]:
+    """Return the handles of calls that were sent together."""
+    sent: list[Handle[Any]] = [
+        Handle(session, to_pending_call(record, [id_]), record, *converters) for id_ in ids
+    ]
+    if not isinstance(record, EntrySocket):  # other calls have the results of a network
+        reader = ReadAhead(ids)
+        for place, handle in enumerate(sent):
+            handle._read_ahead = reader, place  # noqa: SLF001
+    return sent
 
 
 @dataclass(frozen=True, slots=True)

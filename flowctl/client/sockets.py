@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, Literal, NamedTuple, Self
 
 from flowctl.base.clock import within
-from flowctl.client.handles import Approval, Handle, approvals_of
+from flowctl.client.handles import Approval, Handle, approvals_of, handles_of_list
 from flowctl.client.keywords import OMITTED, Invocation, divide
 from flowctl.client.patterns import Pattern, PatternPart, bind_socket
 from flowctl.client.session import ClientSession
@@ -297,9 +297,7 @@ class Socket(PatternPart):
         key = self._chosen.get("key") if key is None else key
         options = self._options(key, delay or self._chosen.get("delay") or 0.0)
         ids = calls.send(self._session.control, record, payloads, options.for_list())
-        return [
-            Handle(self._session, to_pending_call(record, [call_id]), record) for call_id in ids
-        ]
+        return handles_of_list(self._session, record, ids)
 
     def approvals(self, limit: int = 1000) -> list[Approval]:
         """Return the calls that wait for a decision at this approval, oldest first."""

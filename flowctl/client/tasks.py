@@ -10,7 +10,7 @@ from flowctl.base.clock import within
 from flowctl.base.config.settings import load
 from flowctl.base.forking import Lock
 from flowctl.base.text.environments import apply_command
-from flowctl.client.handles import Handle, recorded_call
+from flowctl.client.handles import Handle, handles_of_list, recorded_call
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
 from flowctl.client.values import options_of, payload, payload_of, timeout_seconds
@@ -61,8 +61,7 @@ class ClusterDispatcher(Dispatcher):
             session = self._session(first.task.app)
             record = _find(session, first.task)
             ids = calls.send(session.control, record, payloads, options_of(first).for_list())
-        converters = converters_of(first.task)
-        return [Handle(session, to_pending_call(record, [id_]), record, *converters) for id_ in ids]
+        return handles_of_list(session, record, ids, *converters_of(first.task))
 
     def send_composition(
         self, composition: Composition[Any], key: str, restart_failed: bool = False

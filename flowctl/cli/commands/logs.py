@@ -2,7 +2,7 @@
 
 import sys
 from collections.abc import Sequence
-from functools import partial
+from functools import cache, partial
 from typing import Annotated
 
 import typer
@@ -197,12 +197,14 @@ def print_lines(flags: Flags, entries: Sequence[service.Line | None], *, follow:
         emit_csv(tables.rows(map(builtin, lines), _KEYS))
     else:
         width = min(32, max((len(line.source) for line in lines), default=0))
-        emit("".join(_text(line, width) if line else "--\n" for line in entries))
+        time_of = cache(clock_time)  # a call prints many lines in a millisecond
+        texts = (f"{time_of(line.at)}  {_text(line, width)}" if line else "--" for line in entries)
+        emit("".join(f"{text}\n" for text in texts))
     sys.stdout.flush()
 
 
 def _text(line: service.Line, width: int) -> str:
-    """Return a line as text, with its run, and with its level unless that adds nothing.
+    """Return a line without its time, with its run, and with its level unless that adds nothing.
 
     The level is omitted for printed output, for flowctl's own `info`, and where a line of the
     user's code already contains it.
@@ -210,4 +212,4 @@ def _text(line: service.Line, width: int) -> str:
     is_known = line.level.upper() in line.text if line.from_code else line.level == "info"
     level = "" if is_known or line.level == "print" else f"{line.level}: "
     text = f"{run_label(line, _LABEL_WIDTH)}{level}{harmless(line.text)}"
-    return f"{clock_time(line.at)}  {line.source:<{width}}  {text}\n"
+    return f"{line.source:<{width}}  {text}"

@@ -57,14 +57,20 @@ def exception_of(kind: str, message: str) -> Any:
     return exceptions.TaskError(f"{kind}: {message}")
 
 
+_LONGEST_FIRST_PAUSE = 0.01
+
+
 class _Pace:
     """When to read again: after a fifth of the time since the last change of a state.
 
-    So short tasks are not delayed.
+    So short tasks are not delayed. The first pause is most of the time for which the previous wait
+    has read in vain, since a task takes about as long as the one before to reach its worker.
     """
 
-    def __init__(self, timeout: float | None, interval: float) -> None:
-        self.now = self.changed = time.monotonic()
+    def __init__(self, timeout: float | None, interval: float, first_pause: float) -> None:
+        self.now = self.changed = self._began = time.monotonic()
+        self._first_pause = first_pause
+        self.next_first_pause = first_pause * 3 / 4
         self._end = self.now + timeout if timeout else float("inf")
         self._interval = interval
         self._due = self.now + max(interval, _LONGEST_PAUSE)
@@ -82,6 +88,9 @@ class _Pace:
         if self.now >= self._due:  # `on_interval` reads all parents, such as the header of a chord
             self._due = self.now + max(self._interval, 20 * took)
         pause = max(_SHORTEST_PAUSE, (self.now - self.changed) / 5, 2 * took if is_group else 0.0)
+        pause = max(pause, self._began + self._first_pause - self.now)
+        in_vain = min((self.now - self._began) * 0.8, _LONGEST_FIRST_PAUSE)
+        self.next_first_pause = max(self.next_first_pause, in_vain)
         time.sleep(min(pause, _LONGEST_PAUSE, self._interval, self._end - self.now))
 
 
@@ -89,6 +98,7 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
     """Reads the records of calls; subclasses supply the way to the database."""
 
     supports_native_join = supports_autoexpire = True
+    _first_pause = 0.0
 
     def __init__(self, app: Any, **options: Any) -> None:
         super().__init__(app, **{"url": "flowctl://", **options})
@@ -231,7 +241,7 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
     ) -> Iterator[tuple[str, Meta]]:
         """Yield the states of tasks as they become ready; `on_message` also gets the others."""
         waiting: dict[str, object] = dict.fromkeys(task_ids)
-        pace = _Pace(timeout, interval or 0.5)
+        pace = _Pace(timeout, interval or 0.5, self._first_pause)
         while True:
             is_due = pace.begin_round()
             for task_id, meta in self._news(waiting, reads_all=is_due or bool(max_iterations)):
@@ -242,6 +252,7 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
                     yield task_id, meta
 
             if not waiting or max_iterations:
+                self._first_pause = pace.next_first_pause
                 return
             if is_due and on_interval:
                 on_interval()

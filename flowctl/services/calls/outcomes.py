@@ -203,6 +203,8 @@ class MissingCall:
         Returns False if a search would disturb consumers, or could miss the message.
         """
         try:
+            if queued.is_at_embedded_broker(control, self._ids[-1]):
+                return False
             if not is_id(self._ids[-1]) or self._is_searchable(control):
                 queued.find(control, self._ids[-1])
         except NotFound as error:

@@ -94,6 +94,17 @@ def find(control: Control, name: str) -> QueuedCall:
     return _find_held(control, name) or _search(control, name)
 
 
+def is_at_embedded_broker(control: Control, call_id: str) -> bool:
+    """Return whether a call is in the queue of a socket; False with RabbitMQ, whose search is slow.
+
+    Unlike `find`, this does not read why the call waits.
+    """
+    if not control.settings.broker.startswith("embedded:"):
+        return False
+    names = [socket.queue for socket in control.store.flows.sockets()]
+    return backlog.locate_envelope(control, call_id, names) is not None
+
+
 def find_first(control: Control, name: str) -> QueuedCall:
     """Like `find`; a user who may not read messages also finds the first call of a listed run."""
     try:

@@ -79,6 +79,9 @@ class PendingCall:
         self.state = calls.QUEUED
         """The state of the calls at the last poll."""
 
+        self.was_just_polled = False
+        """Whether the next wait may begin with a pause instead of a poll."""
+
         self._has_news = False
         """Whether a reply has arrived since a waiter last looked."""
         self._wakes: list[Callable[[], object]] = []
@@ -263,7 +266,9 @@ class PendingCall:
         first = min(SLOW_POLL.delay(1) + self.ahead * _PAUSE_PER_CALL, SLOW_POLL.cap)
         slow = chain([first], map(SLOW_POLL.delay, count(2)))
         yield from takewhile(lambda _: self.expects_reply, slow)
-        yield 0.0
+        if not self.was_just_polled:
+            yield 0.0
+        self.was_just_polled = False
         yield from map(waiting.PAUSES.delay, count(1))
 
     def _timeout_error(self, control: Control, timeout: float | None) -> TimedOut:

@@ -165,6 +165,24 @@ def test_named_values_are_one_call_however_it_is_fetched(shop: Flow) -> None:
         shop.words.add.send(1, left=1)
 
 
+def test_the_results_of_a_list_belong_to_their_calls_in_any_order(shop: Flow) -> None:
+    handles = shop.price.total.send_many(range(8))
+    failure = Failure(type="ValueError", message="no")
+    for number, handle in enumerate(handles[:6]):
+        if number == 3:
+            ends(shop, handle, None, status=CallStatus.FAILED, failure=failure)
+        else:
+            ends(shop, handle, b"%d" % number)
+
+    assert [handles[number].result() for number in (0, 1, 2, 5, 4)] == [0, 1, 2, 5, 4]
+    with pytest.raises(CallFailed):
+        handles[3].result()
+    with pytest.raises(TimedOut):
+        handles[6].result(timeout=0)
+    ends(shop, handles[7], b"7")
+    assert handles[7].result() == 7
+
+
 def test_unrecorded_call_is_not_awaited(shop: Flow) -> None:
     for wait in (
         lambda: shop.quick.go(1),
