@@ -28,7 +28,7 @@ TITLES = {
     "guarantees": "Guarantees", "alone": "flowctl alone", "idle": "Idle", "start": "Start",
     "waiting": "Calls that wait", "celery": "A Celery application",
     "editing": "Graph editor", "cockpit": "Cockpit over SSH", "timeline": "View of a large run",
-    "trip": "Steps of a round trip", "payloads": "Sizes of values",
+    "trip": "Steps of a round trip", "payloads": "Sizes of values", "breadth": "Each feature",
     "causes": "Causes of failures", "repairs": "Repairs of failures",
     "planner": "Planning", "containers": "Containers",
     "batches": "Batches", "partitions": "Limits by a field", "waits": "Waiting runs", "streams": "Streams",

@@ -40,6 +40,7 @@ from tests.bench import (
     waits,
     workers,
 )
+from tests.bench.breadth import part as breadth
 from tests.bench.figures import Notes
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
@@ -69,6 +70,15 @@ def _unused(name: str) -> Part:
         f"processors that nobody calls; {name}",
         limit=3600.0,
         method=unused.METHOD,
+    )
+
+
+def _breadth(name: str) -> Part:
+    return Part(
+        lambda home, notes, _options: breadth.measure(home, notes, name),
+        f"the CPU time of each feature, beside a yardstick; {name}",
+        limit=1800.0,
+        method=breadth.METHOD,
     )
 
 
@@ -111,6 +121,8 @@ _PUBLISHED = {
     "workers": Part(workers.measure, "200 workers on a Postgres with 100 connections"),
     "backlog": Part(backlog.measure, "a million messages that wait", limit=1800.0),
     "repairs": Part(repairs.measure, "20,000 failures", limit=1800.0, method=repairs.METHOD),
+    "breadth-embedded": _breadth(EMBEDDED),
+    "breadth-servers": _breadth(OURS),
     "retention": Part(retention.measure, "deletion; the size of a database under steady traffic"),
 }
 """The pages show their figures, so they are measured for each release."""

@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from tests.bench import comparison, sizing
+from tests.bench.breadth import table as breadth
 from tests.bench.figures import UNKNOWN, Figures, format_figure, known_rows, markdown_table
 from tests.bench.goals import Verdict, series, verdicts
 from tests.bench.names import (
@@ -99,6 +100,7 @@ def _complete_tables(record: dict[str, Any]) -> dict[str, str]:
         "waiting": waiting(figures),
         "trip": by_pair(figures, "trip", "median of 400 round trips"),
         "payloads": payloads(figures),
+        "breadth": breadth.table(figures),
         "causes": causes(figures),
         "repairs": by_pair(
             figures, "repairs", "seconds of CPU time of the command and the servers"
