@@ -150,6 +150,8 @@ def _send_plain(prepared: Sequence[Prepared], *, is_awaited: bool) -> list[_Outc
             without_reply(id_) if id_ in accepted else _outcome_of_error(error, id_) for id_ in ids
         ]
 
+    for place, pending in enumerate(pending_calls):
+        pending.ahead = place
     return [Sent(session, record, pending) for pending in pending_calls]
 
 

@@ -151,9 +151,12 @@ class _UnsentLines:
         # The sockets are chosen for `AHEAD` calls at once, since that reads the queue lengths.
         if not self._chosen:
             self._chosen.extend(balancing.balance(self._control, self._sockets, AHEAD))
-        self._lines.append((self._chosen.popleft(), payload))
+        socket = self._chosen.popleft()
+        self._lines.append((socket, payload))
 
-        if len(self._lines) >= self._flight.room or len(payload.body) > _SHORT_LINE:
+        # A short queue would refuse a batch, although its workers keep up with single lines.
+        is_urgent = socket.spec.queue.max_length or len(payload.body) > _SHORT_LINE
+        if is_urgent or len(self._lines) >= self._flight.room:
             self.send()
             self._flight.print(AHEAD - 1)
 

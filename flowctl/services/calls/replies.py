@@ -40,7 +40,7 @@ lazy from flowctl.services.queues import backlog
 SLOW_POLL = Backoff(1.0, 5.0, factor=1.5)
 """Seconds before each poll of the record if a reply is expected."""
 _PAUSE_PER_CALL = 0.01
-"""Further seconds before the first poll, for each call that was sent ahead in the same batch.
+"""Further seconds before the first poll, for each call that was sent ahead in the same burst.
 
 Else thousands of coroutines would poll at once, and slow down the calls that they wait for.
 """
@@ -70,7 +70,7 @@ class PendingCall:
         self.expects_reply = expects_reply
         """Whether a reply is expected."""
         self.ahead = 0
-        """The number of calls before it in the batch of its sender."""
+        """The number of calls that were sent before it in one batch, and are awaited meanwhile."""
 
         self.answer: Answer | None = None
         """The outcome. A result never changes; see `refresh` for a failure."""
@@ -451,8 +451,6 @@ class Requester(ProcessBound):
             PendingCall([message.id], expects_reply=message.id in replying, socket=socket)
             for message in messages
         ]
-        for place, pending in enumerate(pending_calls):
-            pending.ahead = place
         self._remember(pending_calls)
 
         with calls.releasing_keys(control, check):
