@@ -336,7 +336,7 @@ def _pydantic(hint: Any) -> _Codec:
 
     @cache
     def of_list() -> _Codec:
-        list_adapter = import_module("pydantic").TypeAdapter(list[hint])  # type: ignore[valid-type]
+        list_adapter = import_module("pydantic").TypeAdapter(list[hint])
         write_one = partial(adapter.serializer.to_json, **_WRITING)
         return _pydantic_list(write_one, pydantic_readers.reader(list_adapter))
 
@@ -439,5 +439,5 @@ def _msgspec(hint: Any) -> _Codec:
         lambda value: _parsed(library.encode(value)),
         lambda value: decoder.decode(dump_as_written(unmarked(value))),
         lambda: with_decimal_numbers(library.schema(hint)),
-        of_list=cache(lambda: _msgspec(list[hint])),  # type: ignore[valid-type]
+        of_list=cache(lambda: _msgspec(list[hint])),
     )

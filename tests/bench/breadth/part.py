@@ -3,6 +3,7 @@
 python -m tests.bench.breadth.part [--servers] [CASE...]     some cases, with this checkout
 """
 
+import signal
 import sys
 import tempfile
 from collections.abc import Collection
@@ -53,6 +54,7 @@ def _servers(stack: ExitStack) -> dict[str, str]:
 
 def main(words: list[str]) -> int:
     """Measure some cases."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the daemons are stopped
     has_servers = "--servers" in words
     part = "breadth-servers" if has_servers else "breadth-embedded"
     only = [word for word in words if not word.startswith("--")]
