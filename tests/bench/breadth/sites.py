@@ -21,7 +21,7 @@ import psutil
 from tests.bench.race.usage import Usage
 
 Act = Callable[[], object]
-_SETTLE = 0.2
+_AFTERMATH = 0.2
 """Seconds in which the daemons finish what an operation has caused."""
 _IDLE = 3.0
 _REQUIREMENTS = ("pydantic", "celery", "django")
@@ -101,7 +101,7 @@ class Site:
         before = _of_running()
         began = time.monotonic()
         own = own_cost(act)
-        pause(_SETTLE)
+        pause(_AFTERMATH)
 
         others = _of_running() - before - self._idle * (time.monotonic() - began)
         return (own + 1000 * max(others, 0.0)) / count
