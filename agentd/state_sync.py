@@ -46,6 +46,7 @@ from flowctl.model.cluster.fleet import AGENT_LEVEL, Agent, CallReport, Resource
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import AgentBeat, WorkerBeat
 from flowctl.model.cluster.requests import FOR_AGENTS, Request, RequestKind
+from flowctl.model.cluster.revisions import are_only_cancellations
 from flowctl.model.states import AgentStatus, Desired
 
 if TYPE_CHECKING:
@@ -98,6 +99,7 @@ class StateSync(threading.Thread):
 
     on_assignments: Callable[[Control, Sequence[Assignment]], None] | None = None
     """Called in this thread after each read, before the main thread gets the assignments."""
+    _last_read = AssignmentsRead(())
 
     def __init__(
         self,
@@ -310,7 +312,11 @@ class StateSync(threading.Thread):
         is_recent = (
             self._assignments_read_at and now < self._assignments_read_at + self._reread_after
         )
-        if self._outage or revision != self._revision or not is_recent:
+        if self._outage or not is_recent:
+            self._list_assignments(control, revision, now)
+        elif are_only_cancellations(self._revision, revision):
+            self._pass_cancellations(control, revision)
+        elif revision != self._revision:
             self._list_assignments(control, revision, now)
         if now >= self._lookout_due:
             self._lookout_due = now + LOOKOUT_INTERVAL
@@ -318,6 +324,12 @@ class StateSync(threading.Thread):
             self.lookout.check(control)
             if self.lookout.is_alarmed and not was_alarmed:
                 self._inbox.put(StatusFileChanged())  # the next tick wakes the workers
+
+    def _pass_cancellations(self, control: Control, revision: int) -> None:
+        """Let the main thread wake the workers; their assignments are the same."""
+        cancelled = control.store.traffic.cancels.last_cancellation()
+        self._revision = revision
+        self._inbox.put(msgspec.structs.replace(self._last_read, last_cancellation=cancelled))
 
     def _list_assignments(self, control: Control, revision: int, now: float) -> None:
         """Read the assignments and the requests to this agent, and pass them to its main thread."""
@@ -334,7 +346,8 @@ class StateSync(threading.Thread):
         sockets = sum(len(assignment.sockets) for assignment in assignments)
         self._reread_after = reread_interval(len(assignments), sockets)
         backup = backups[0].id if backups else ""
-        self._inbox.put(AssignmentsRead(assignments, self._requested, cancelled, backup))
+        self._last_read = AssignmentsRead(assignments, self._requested, cancelled, backup)
+        self._inbox.put(self._last_read)
         ended = self._clock.monotonic()
         rested_at = self._read_after[1]
         self._read_after = (rested_at, max(ended, rested_at) + READ_PAUSE_FACTOR * (ended - now))

@@ -21,6 +21,7 @@ from queue import Empty, SimpleQueue
 from flowctl.base.daemons.systemd import READY, STOPPING, WATCHDOG, notify, status
 from flowctl.base.daemons.time_scale import scaled
 from flowctl.errors import Conflict, FlowError, SchemaMismatch, StateUnavailable
+from flowctl.model.cluster.revisions import are_only_cancellations
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
@@ -62,7 +63,7 @@ REQUESTS_INTERVAL = 10.0
 """Seconds between checks for requests while notifications are received: one may be lost."""
 BACKSTOP = 30.0
 """Seconds after which a job runs although nothing has woken it."""
-RECENT_CHANGE = 30.0
+SETTLES_IN = 30.0
 """Seconds after a change in which workers may still hold calls at a socket that is gone."""
 LAST_ANSWERS = 5.0
 """Seconds that a scheduler which is to stop spends at most on requests that it has accepted."""
@@ -258,15 +259,8 @@ class Daemon:
             return self._standby_status()
 
         try:
-            is_changed = self._is_changed(tasks)
-            if is_changed:
-                self._changed_at = self._control.clock.monotonic()
-                for follower in self._followers:
-                    follower.wake()
-            is_planned = (
-                self._last_run is not None and self._last_run.revision == self._seen_revision
-            )
-            if not is_planned or self._control.clock.monotonic() >= self._next_run:
+            self._follow_revision(tasks)
+            if not self._is_planned() or self._control.clock.monotonic() >= self._next_run:
                 self._run_planner(tasks)
         except Conflict as error:
             self.leadership.step_down(error.message)
@@ -276,12 +270,28 @@ class Daemon:
 
         return self._last_run.sentence if self._last_run else ""
 
-    def _is_changed(self, tasks: LeaderTasks) -> bool:
+    def _follow_revision(self, tasks: LeaderTasks) -> None:
+        """Read the revision, and wake the threads that its increase concerns."""
         # Not compared with the revision of the planner's run, which may have read a change for
         # which no follower was woken.
         before = self._seen_revision
         self._seen_revision = tasks.flow_cache.revision()
-        return self._last_run is None or self._seen_revision != before
+
+        if self._last_run and are_only_cancellations(before, self._seen_revision):
+            for job in (self._due_watch, *self._due_jobs.values()):
+                job.wake()
+        elif self._last_run is None or self._seen_revision != before:
+            self._changed_at = self._control.clock.monotonic()
+            for follower in self._followers:
+                follower.wake()
+
+    def _is_planned(self) -> bool:
+        if self._last_run is None:
+            return False
+        planned = self._last_run.revision
+        return planned == self._seen_revision or are_only_cancellations(
+            planned, self._seen_revision
+        )
 
     def _run_planner(self, tasks: LeaderTasks) -> None:
         clock = self._control.clock
@@ -469,8 +479,8 @@ class Daemon:
 
         def sweep(leader: LeaderTasks) -> float:
             outbox.sweep(self._control, leader.flow_cache, now, self._policy.sweep_after)
-            is_long_ago = self._control.clock.monotonic() - self._changed_at >= RECENT_CHANGE
-            return scaled(BACKSTOP if is_long_ago else 2.0)
+            is_settled = self._control.clock.monotonic() - self._changed_at >= SETTLES_IN
+            return scaled(BACKSTOP if is_settled else 2.0)
 
         return self._rest_after("outbox", sweep)
 

@@ -7,10 +7,12 @@ import threading
 from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from flowctl.broker.base import QueueSpec
 from flowctl.model.addresses import QueueName, dead_queue, processor_of
 from flowctl.model.calls.queue_switches import Switches
+from flowctl.model.cluster.revisions import are_only_cancellations
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.naming import with_queue
 from flowctl.model.networks.nodes import HOLDING
@@ -72,6 +74,8 @@ class FlowCache:
         if self._clock.monotonic() - at > self._max_age:
             revision = self._store.revision()
         with self._lock:
+            if self._model and are_only_cancellations(self._model.revision, revision):
+                self._model = replace(self._model, revision=revision)
             if self._model is None or self._model.revision != revision:
                 # The revision was read first: newer changes are read again next time.
                 self._model = self._read(revision)

@@ -26,6 +26,7 @@ from flowctl.base.config.settings import load
 from flowctl.errors import FlowError, NotFound, SchemaMismatch, StateUnavailable
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.cluster.requests import FOR_AGENTS, RequestKind
+from flowctl.model.cluster.revisions import CANCELLATION_STEP
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from tests.support.agent_transcript import make_assignment
 from tests.support.fleets import agent
@@ -402,3 +403,12 @@ def test_a_worker_is_measured_for_each_report_while_somebody_watches(
         bench.turn()
         measured.append(bench.state_sync._meters[BEAT.name].last)
     assert (measured[0] is not measured[1]) is is_watched
+
+
+def test_a_cancellation_is_passed_on_without_listing_the_assignments(bench: Bench) -> None:
+    bench.turn()
+    bench.store.number += CANCELLATION_STEP
+    bench.store.last_cancellation = lambda: 7
+
+    assert bench.turn() == [AssignmentsRead((make_assignment(),), Desired.RUNNING, 7)]
+    assert len(bench.store.calls_to("assignments")) == 1
