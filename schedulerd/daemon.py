@@ -289,9 +289,8 @@ class Daemon:
         if self._last_run is None:
             return False
         planned = self._last_run.revision
-        return planned == self._seen_revision or are_only_cancellations(
-            planned, self._seen_revision
-        )
+        seen = self._seen_revision
+        return planned == seen or are_only_cancellations(planned, seen)
 
     def _run_planner(self, tasks: LeaderTasks) -> None:
         clock = self._control.clock
@@ -479,8 +478,8 @@ class Daemon:
 
         def sweep(leader: LeaderTasks) -> float:
             outbox.sweep(self._control, leader.flow_cache, now, self._policy.sweep_after)
-            is_settled = self._control.clock.monotonic() - self._changed_at >= SETTLES_IN
-            return scaled(BACKSTOP if is_settled else 2.0)
+            is_steady = self._control.clock.monotonic() - self._changed_at >= SETTLES_IN
+            return scaled(BACKSTOP if is_steady else 2.0)
 
         return self._rest_after("outbox", sweep)
 
