@@ -295,6 +295,31 @@ def test_queues_with_a_backlog_take_turns_between_long_calls(
     assert sum(delivery.deliveries for delivery in inbox.all) == 2
 
 
+def test_single_calls_of_many_queues_need_one_consumer_each(
+    broker: RabbitBroker, queues: list[str], wire: Wire
+) -> None:
+    with fetch_singly(broker, queues, slots=1) as inbox:
+        publish(broker, queues[0], 2)
+        wire.commit(inbox.subscription, inbox.wait(1))
+        inbox.wait(2)  # by a consumer on a separate channel
+        until(lambda: consumers(broker, queues) == len(queues))
+        wire.requests.clear()
+
+        for count, queue in enumerate(queues[1:], 1):
+            publish(broker, queue, 1)
+            until(
+                lambda count=count: (
+                    ready(broker, queues) == count and not consumers(broker, [queues[count]])
+                )
+            )
+        for number in range(2, len(queues) + 2):
+            wire.commit(inbox.subscription, inbox.wait(number)[-1:])
+
+    assert {delivery.queue for delivery in inbox.all} == set(queues)
+    assert sum(delivery.redelivered for delivery in inbox.all) < len(queues) / 3
+    assert wire.requests["Basic.Consume"] < 1.5 * len(queues)
+
+
 @pytest.mark.parametrize("singly", [True, False])
 def test_a_long_call_leaves_all_other_places_to_a_backlog(
     broker: RabbitBroker, queues: list[str], singly: bool

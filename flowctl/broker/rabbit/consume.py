@@ -597,9 +597,14 @@ class RabbitSubscription:
         # The idle consumers of the queue would get the message again.
         consumers = self._turns.consumers.get(queue, ())
         idle = [consumer.channel for consumer in consumers if not consumer.channel.passed]
-        for returning in (channel, *idle):
+        channels = channel, *idle
+        neighbours = {other for returning in channels for other in returning.queues()}
+        for returning in channels:
             self._retire(returning)
-        self._turns.note_exhausted(queue)
+
+        # New watchers could only return the next messages, too. A turn finds out with a count.
+        for unserved in (queue, *sorted(neighbours if self._window.singly else ())):
+            self._turns.note_exhausted(unserved)
 
     def _review_in(self, seconds: float) -> None:
         def review() -> None:

@@ -11,6 +11,8 @@ If calls take time, messages are fetched singly, so that each can be returned on
   the queue unless that was long just now. If the queue is empty, the place goes to the next one,
   and the consumer stays to watch.
 - If it is another queue's turn, a consumer ends with its call, and its queue goes to the back.
+- While places are scarce, a watcher could only return its message. So a queue that its turn has
+  emptied is watched by the consumer of that turn, if the call ends soon.
 
 Otherwise a queue gets a consumer for all places that the others leave, or for its equal share. The
 sum may exceed the prefetch; the subscription returns what then waits for too long.
@@ -39,6 +41,8 @@ _SOONEST_RECOUNT, _LATEST_RECOUNT = 0.02, 0.25
 _LATE = 3
 """A delivery is late after this multiple of the usual time of a turn."""
 _SMOOTHING = 8
+_ENDS_SOON = 2.0
+"""Seconds for which a queue may wait for the end of its call instead of getting a watcher."""
 _SMALL = 32
 """A consumer with less than this fraction of the prefetch of its queue is not worth its channel."""
 
@@ -158,9 +162,14 @@ class Turns:
             return False
         if not room.singly:
             return consumer.prefetch >= granted // _SMALL
+        return self._keeps_singly(consumer)
 
+    def _keeps_singly(self, consumer: QueueConsumer) -> bool:
+        queue = consumer.queue
         if self._credit(queue) >= _MAX_IDLE:
             return False
+        if consumer.prefetch == 1 and queue in self._unwatched:  # a new one would do the same
+            return True
 
         rivals = self.rotation.keys() - {queue}
         if consumer.is_turn:
@@ -184,6 +193,8 @@ class Turns:
             return []
 
         unwatched = [queue for queue in self._unwatched if queue not in closed]
+        if unwatched and self._are_places_scarce(room, closed):
+            unwatched = [queue for queue in unwatched if not self._has_young_turn(queue, now)]
         for queue in unwatched:
             del self._unwatched[queue]
         unwatched = [queue for queue in unwatched if not self._credit(queue)]
@@ -199,6 +210,17 @@ class Turns:
         if room.passed < room.prefetch and waiting:
             return watches + self._share_out(waiting, room, now)
         return watches
+
+    def _are_places_scarce(self, room: Room, closed: Collection[QueueName]) -> bool:
+        """Return whether each free place is for a turn, whose answer leads to further requests."""
+        waiting = sum(queue not in closed and not self._credit(queue) for queue in self.rotation)
+        return room.singly and (room.free <= 0 or room.free - len(self._in_turn) < waiting)
+
+    def _has_young_turn(self, queue: QueueName, now: float) -> bool:
+        return any(
+            consumer.is_turn and now - consumer.credited_at < _ENDS_SOON
+            for consumer in self.consumers[queue]
+        )
 
     def replaced_consumers(self, queue: QueueName, room: Room) -> list[QueueConsumer]:
         """Return the consumers that must get no more credit after a request for their queue."""
