@@ -26,6 +26,7 @@ from agentd.worker.intake.rated_gathers import RatedGathers
 from agentd.worker.intake.task_turns import LaneTurns
 from agentd.worker.intake.triage import Triage, lane_of
 from flowctl.model.addresses import QueueName
+from flowctl.model.calls.held_calls import UNTIL_DECIDED, HeldCall
 from flowctl.model.calls.messages import PRIORITIES, rank_of
 from flowctl.model.cluster.placement import Assignment
 
@@ -85,6 +86,11 @@ class PrefetchControl:
             for call, outcome in ended:
                 self._consumer.turns.note_ended(call.route.queue, outcome.duration)
         self.note_change()
+
+    def note_held(self, calls: Iterable[HeldCall]) -> None:
+        """Count events, waits and approvals as calls without duration: they need no executor."""
+        if durations := [0.0 for call in calls if call.reason in UNTIL_DECIDED]:
+            self._sides.stable.recent.add(durations, self._admission.clock.monotonic())
 
     def note_returned(self, calls: Iterable[ActiveCall]) -> None:
         """Reserve the next slots for the lanes of calls that have waited in vain."""

@@ -553,7 +553,8 @@ class Worker:
         if decisions.arrivals:
             self._committer.store_arrivals(decisions.arrivals)
         if decisions.holds:
-            self._committer.hold(decisions.holds)
+            self._prefetch.note_held(held for _, held in decisions.holds)
+            self._committer.hold(decisions.holds, self._lingering.seconds_of_holds(decisions.holds))
         if decisions.cleared:
             self._committer.clear_starts(decisions.cleared)
         if decisions.starts:

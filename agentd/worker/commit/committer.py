@@ -262,9 +262,9 @@ class Committer:
         """Store these values of joins, and run the calls that they complete."""
         self._queue.add(self._store_arrivals, arrivals)
 
-    def hold(self, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> None:
-        """Store these calls in the database, and acknowledge them."""
-        self._queue.add(self._hold, holds)
+    def hold(self, holds: Sequence[tuple[ActiveCall, HeldCall]], linger: float = 0.0) -> None:
+        """Store these calls in the database within `linger` seconds, and acknowledge them."""
+        self._queue.add(self._hold, holds, linger)
 
     def check_tags(self, checks: Sequence[tuple[ActiveCall, TagCheck]]) -> None:
         """Answer these checks, and pass their calls to the admission again."""

@@ -1,8 +1,8 @@
 """The work that waits for the committer's thread, and how long it waits.
 
-The thread takes work in rounds. Jobs are done at once. An outcome may wait (`linger`), to share its
-commit and its acknowledgement with other outcomes. A message that was sent stays in the outbox
-until a commit can delete the message without a separate transaction.
+The thread takes work in rounds. Most jobs are done at once. An outcome or an event may wait
+(`linger`), to share its commit and its acknowledgement with others. A message that was sent stays
+in the outbox until a commit can delete the message without a separate transaction.
 """
 
 import threading
@@ -12,12 +12,14 @@ from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple
 
+from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.commits import Commit
 from agentd.worker.intake.admission import Admission
 from agentd.worker.intake.consumer import Consumer
 from agentd.worker.intake.partition_demand import MAX_LINGER
 from flowctl.base.clock import Clock
 from flowctl.base.system.backoff import Backoff
+from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.messages import Outgoing
 
 type Handler[T] = Callable[[list[T]], object]
@@ -60,6 +62,7 @@ class WorkQueue:
         self._handlers = handlers
         self._changed = threading.Condition()
         self._jobs: dict[Handler[Any], list[Any]] = {}
+        self._jobs_due = inf
         self._outcomes: list[Commit] = []
         self._outcomes_due = 0.0
         self._sent: list[Outgoing] = []
@@ -68,12 +71,17 @@ class WorkQueue:
         self.tick_due = 0.0
         """Monotonic time at which `take` returns even without work."""
 
-    def add[T](self, handler: Handler[T], items: Iterable[T]) -> None:
-        """Add jobs."""
+    def add[T](self, handler: Handler[T], items: Iterable[T], linger: float = 0.0) -> None:
+        """Add jobs, which may wait `linger` seconds for others."""
         assert handler in self._handlers
-        if added := list(items):
-            with self._changed:
-                self._jobs.setdefault(handler, []).extend(added)
+        if not (added := list(items)):
+            return
+
+        due = self._now() + linger if linger else 0.0
+        with self._changed:
+            self._jobs.setdefault(handler, []).extend(added)
+            if due < self._jobs_due:
+                self._jobs_due = due
                 self._changed.notify()
 
     def in_one_round(self) -> AbstractContextManager[object]:
@@ -128,6 +136,7 @@ class WorkQueue:
 
             waiting = self._jobs
             self._jobs = {}
+            self._jobs_due = inf
             jobs = [(h, waiting[h]) for h in self._handlers if h in waiting] if waiting else []
 
             most = MAX_HELD_BATCH if self._outcomes and self._outcomes[0].call.place else MAX_BATCH
@@ -148,11 +157,11 @@ class WorkQueue:
     def _wait(self, until: float) -> None:
         if not (self._jobs or self._outcomes or self._is_closed):
             self._changed.wait(max(0.0, min(self.tick_due, until) - self._now()))
-        while (
-            0 < len(self._outcomes) < MAX_BATCH
-            and not (self._jobs or self._is_closed)
-            and (left := self._outcomes_due - self._now()) > 0
-        ):
+
+        while (self._jobs or self._outcomes) and not self._is_closed:
+            due = min(self._jobs_due, self._outcomes_due if self._outcomes else inf)
+            if len(self._outcomes) >= MAX_BATCH or (left := due - self._now()) <= 0:
+                return
             self._changed.wait(left)
 
 
@@ -183,6 +192,14 @@ class Lingering:
             return min(while_busy, MAX_LINGER)
         if while_busy or not all(map(_is_final, commits)):
             return while_busy
+        return self._under_steady_load()
+
+    def seconds_of_holds(self, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> float:
+        """Return how long calls may wait before they are stored; only events do."""
+        are_events = all(held.reason is HoldReason.KEPT for _, held in holds)
+        return self._under_steady_load() if are_events else 0.0
+
+    def _under_steady_load(self) -> float:
         seconds = self._steady_load.linger(self._clock.monotonic())
         return seconds if len(self._in_flight) <= self._consumer.room_for_ended() else 0.0
 
