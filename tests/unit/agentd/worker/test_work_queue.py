@@ -1,5 +1,7 @@
 """The rounds in which the committer takes its work."""
 
+from math import inf
+
 from agentd.worker.commit.commits import Commit
 from agentd.worker.commit.work_queue import MAX_BATCH, Round, WorkQueue
 from flowctl.base.clock import SystemClock
@@ -40,6 +42,20 @@ def test_a_job_ends_the_wait_of_outcomes() -> None:
     queue.add_outcomes([OUTCOME], linger=3600)
     queue.add(first, [1])
     assert queue.take() == Round([(first, [1])], [OUTCOME], [])
+
+
+def test_a_job_that_lingers_stays_ahead_of_the_one_that_ends_its_wait() -> None:
+    queue = new_queue()
+    queue.add(first, [1], linger=3600)
+    queue.add(first, [2])
+    assert queue.take() == Round([(first, [1, 2])], [], [])
+
+
+def test_a_job_lingers_no_longer_than_its_time() -> None:
+    queue = WorkQueue(SystemClock(), (first,))
+    queue.tick_due = inf
+    queue.add(first, [1], linger=0.001)
+    assert queue.take() == Round([(first, [1])], [], [])
 
 
 def test_sent_messages_wait_for_the_next_commit() -> None:
