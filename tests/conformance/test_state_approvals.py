@@ -191,6 +191,15 @@ def test_the_server_checks_the_right_and_enters_the_person(shared_postgres) -> N
         team.close()
 
 
+def test_events_of_one_transaction_meet_their_waits_in_the_order_of_arrival(store: Store) -> None:
+    approvals = store.traffic.approvals
+    approvals.arrive([of_event(id_, HoldReason.KEPT) for id_ in ("z", "a", "m")])
+    approvals.arrive([of_event(id_, HoldReason.EVENT) for id_ in ("w2", "w1")])
+
+    received = {id_: found.comment for id_, found in approvals.decisions(["w1", "w2"]).items()}
+    assert received == {"w2": "z", "w1": "a"}
+
+
 def test_only_workers_match_events_and_they_approve_nothing(shared_postgres) -> None:
     team = Team(shared_postgres)
     try:

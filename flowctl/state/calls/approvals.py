@@ -12,6 +12,7 @@ Events and the waits for them are held and released in the same way; `event_matc
 
 from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
+from operator import itemgetter
 from typing import NamedTuple
 
 from msgspec import structs
@@ -85,11 +86,11 @@ class Approvals(Repository):
 
     @writing
     def arrive(self, requests: Sequence[ApprovalRequest]) -> Arrived:
-        """Hold the calls that have no decision yet."""
+        """Hold the calls that have no decision yet, in this order."""
         lock_held(self.database, {request.held.socket for request in requests})
         arrived = Arrived([], {})
         by_id = {request.record.id: request for request in requests}
-        for ids in chunks(sorted(by_id)):
+        for ids in chunks(list(by_id)):
             self._sort([by_id[id_] for id_ in ids], arrived)
         _hold(self.database, arrived.held)
         return arrived
@@ -360,6 +361,7 @@ def _hold(database: Database, requests: Sequence[ApprovalRequest]) -> None:
         due_at = call.due_at and now + (call.due_at - call.since)
         held.append((structs.replace(call, since=now, due_at=due_at), 0))
         rows.append(call_row(database, request.record, given.text, given.type))
+    rows.sort(key=itemgetter(WITH_INPUT.index("id")))  # for the order of locks
 
     _forget_earlier_decisions(database, [call for call, _ in held])
     insert_held(database, held)
