@@ -286,9 +286,12 @@ class StateSync(threading.Thread):
 
         # A worker without a process may not be reported again for minutes.
         meter = self._meters[beat.name]
-        is_needed = update.measure or is_new or not update.pids
         has_others = meter.last.memory_by_pid.keys() != set(update.pids)
-        if is_needed or (meter.is_aged and (has_others or self._usage_watch.check(control))):
+        # Over a moment, one tick of the kernel would look like a busy core to a scaling policy.
+        is_due = meter.is_aged and (
+            update.measure or has_others or self._usage_watch.check(control)
+        )
+        if is_due or is_new or not update.pids:
             meter.measure(update.pids, update.starting)
 
         usage = meter.last
