@@ -89,6 +89,7 @@ def test_no_due_time_is_lost_or_repeated(
             clock.pass_(seconds)
             Cron(control, FlowCache(control), 0).fire(clock.now())
         messages = control.broker.peek(QUEUE, limit=99)
+        records = control.store.due_records.between(QUEUE, began, clock.now())
 
     def due_seconds(*, of_key: bool) -> list[float]:
         times = (sent.due for sent in messages if bool(sent.schedule_id) is of_key)
@@ -96,3 +97,4 @@ def test_no_due_time_is_lost_or_repeated(
 
     assert due_seconds(of_key=False) == list(range(60, 511, 60))
     assert due_seconds(of_key=True) == list(range(190, 511, 60))
+    assert [record.outcome for record in records] == ["running"] * 8

@@ -43,7 +43,7 @@ RECORDS = {
     *("call", "result", "stream_value", "run_tag", "decision", "cancel", "dropped"),
     *("stored_value", "value_chunk", "value_store", "canvas", "canvas_node", "canvas_failure"),
     *("firing", "name_change", "socket_identity", "reused_key", "webhook_address", "part_count"),
-    *("call_start", "settlement", "debounce_winner", "parked_message"),
+    *("call_start", "settlement", "debounce_winner", "parked_message", "former_run"),
 }
 """The tables that keep rows after all runs have ended. Any other, also a new one, must then be empty."""
 _MEMORY = Path("/dev/shm")
