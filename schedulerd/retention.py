@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 
 from flowctl.base.clock import Clock
 from flowctl.model.cluster.retention import AGES, VALUES
+from flowctl.services.calls import due_outcomes
 from flowctl.services.control import Control
 from flowctl.services.records import growth, retention
 from flowctl.services.values.collection import LEAST_AGE
@@ -64,6 +65,7 @@ def retire(control: Control, policy: Policy, is_leading: Callable[[], bool] = la
 
     configured = {kind: getattr(policy, f"keep_{kind}") for kind in AGES}
     held = [age for age in retention.follow(control, configured) if age.kind != VALUES]
+    due_outcomes.record_all(control)
     rows = retention.collect(control, held, has_time=has_time, with_cancellations=True)
     growth.record_size(control)
     return sum(collected.count for collected in rows)

@@ -14,13 +14,12 @@ from msgspec.structs import replace
 from flowctl.base import failpoints
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import QueueName
-from flowctl.model.cluster.due_records import Backfill, DueOutcome, DueRecord
+from flowctl.model.cluster.due_records import Backfill, DueOutcome, DueRecord, Release
 from flowctl.model.networks.schedule import Overlap
 from flowctl.model.networks.stored_schedules import StoredSchedule
 from flowctl.planning.due_runs import first_run
 from flowctl.services.calls import due_outcomes, run_states
 from flowctl.services.control import Control
-from flowctl.state.fleet.backfills import Release
 from schedulerd.queues.outbox import publish
 
 log = logging.getLogger(__name__)

@@ -93,6 +93,7 @@ def test_a_dump_of_an_older_schema_is_migrated(dump: list[str], store: Store, ot
         if isinstance(part, dict):
             kept = [i for i, name in enumerate(part["columns"]) if (part["table"], name) in known]
             part["columns"] = [part["columns"][i] for i in kept]
+            part["binary"] = [name for name in part.get("binary", ()) if name in part["columns"]]
         else:
             part = [part[i] for i in kept]
         older += [json.dumps(part)] if kept else []

@@ -20,6 +20,7 @@ from flowctl.recipe.syntax.times import seconds
 from flowctl.services.control import Control
 from flowctl.services.maintenance.host_cleaning import CACHES, LEAST_AGES
 from flowctl.services.object_names import scope
+lazy from flowctl.services.calls import due_outcomes
 lazy from flowctl.services.maintenance import host_cleaning
 lazy from flowctl.services.records import call_changes, retention
 
@@ -95,6 +96,7 @@ def gc(
             rows = retention.survey(control, ages, network)
         else:
             _keep_all(session, control, overrides)
+            due_outcomes.record_all(control)
             rows = retention.collect_now(control, ages, network)
         for kind in of_hosts:
             rows += _clean_hosts(

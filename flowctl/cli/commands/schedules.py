@@ -208,7 +208,7 @@ def backfill(
     with session.control() as control:
         if actions:
             _report(
-                session.flags, socket, backfills.change(control, socket, *actions, at_once or 0)
+                session.flags, socket, backfills.change(control, socket, actions[0], at_once or 0)
             )
         elif start:
             planned = backfills.plan(control, socket, start, end, at_once=at_once or 0)

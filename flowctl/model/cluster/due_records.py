@@ -1,11 +1,13 @@
 """The lasting record of each due time or period of a schedule, and requests for backfills."""
 
+from collections.abc import Sequence
 from datetime import datetime
 from enum import StrEnum
 
 from msgspec import Struct
 
 from flowctl.model.addresses import QueueName
+from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.stored_schedules import StoredSchedule
 
@@ -83,6 +85,10 @@ class DueRecord(Struct, frozen=True, kw_only=True):
     steps: tuple[StepOutcome, ...] = ()
     """In the order in which they began; written when the run ends."""
     upstream: tuple[UpstreamRun, ...] = ()
+
+
+Release = tuple[DueRecord, Sequence[Outgoing], DueRecord | None]
+"""A new record, the first messages of its run, and the record that it replaces."""
 
 
 class Backfill(Struct, frozen=True, kw_only=True):

@@ -1,6 +1,6 @@
 """Derives the outcomes of due times from the calls of their runs, while these are on record.
 
-The scheduler does so for all runs that have no outcome yet. So does the retention, before it
+The scheduler does so for all runs that have no outcome yet. So does `flowctl gc`, before it
 deletes calls, and whoever decides by a record.
 """
 
@@ -10,7 +10,7 @@ from datetime import timedelta
 
 from msgspec.structs import replace
 
-from flowctl.errors import NotFound
+from flowctl.errors import NotFound, StateDenied
 from flowctl.model.addresses import network_of, processor_of, socket_of
 from flowctl.model.calls.calls import Call, own_failures
 from flowctl.model.calls.runs import RunState
@@ -35,9 +35,11 @@ _OF_CALL = {
 _WORST_FIRST = (DueOutcome.RUNNING, DueOutcome.FAILED, DueOutcome.CANCELLED, DueOutcome.UNKNOWN)
 
 
-def record_all(control: Control) -> list[DueRecord]:
-    """Record the outcomes of all runs that have ended, and return their records."""
-    return [record for page in _pages(control) for record in record_ended(control, page)]
+def record_all(control: Control) -> None:
+    """Record the outcomes of all runs that have ended; do so before their calls expire."""
+    with suppress(StateDenied):  # an account that may not read results leaves it to the scheduler
+        for page in _pages(control):
+            record_ended(control, page)
 
 
 def _pages(control: Control) -> Iterator[list[DueRecord]]:
@@ -115,7 +117,9 @@ def _outcome_of_run(control: Control, state: RunState) -> DueOutcome:
 def _outcome_of_failures(control: Control, state: RunState) -> DueOutcome:
     """Return `FAILED`, unless other runs have replayed all failures of a run."""
     traffic = control.store.traffic
-    failures = {call.id: call.run_id for call in traffic.calls.failed_in([state.id])}
+    failures: dict[str, str] = {
+        call.id: call.run_id for call in traffic.calls.failed_in([state.id])
+    }
     replays = traffic.settlements.repeating_runs(failures)
     if not failures or replays.keys() != failures.keys():
         return DueOutcome.FAILED

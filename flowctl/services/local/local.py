@@ -139,7 +139,7 @@ def _begin(
         due = due_in_zone(schedule, control.clock.now()) if schedule else NOT_DUE
         options = SendOptions(run_id=run_id).with_due(due)
 
-        payloads = feed.payloads
+        payloads: Sequence[Payload] = feed.payloads
         if socket.spec.has_period:
             payloads = period_sends.with_periods(socket, payloads, control.clock.now())
 

@@ -11,7 +11,7 @@ from itertools import takewhile
 
 from flowctl.base.system.polling import poll
 from flowctl.base.text.formatting import duration
-from flowctl.errors import BrokerUnavailable, Denied, InvalidInput, StateDenied
+from flowctl.errors import BrokerUnavailable, Denied, InvalidInput
 from flowctl.model.addresses import QueueName, SocketName, has_socket, queue_of, socket_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Right
@@ -20,7 +20,6 @@ from flowctl.model.networks.flow import Track
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
 lazy from flowctl.services import change_log
-lazy from flowctl.services.calls import due_outcomes
 lazy from flowctl.services.queues import backlog, left_queues, trash
 lazy from flowctl.services.records import call_changes
 lazy from flowctl.services.values import collection
@@ -260,9 +259,6 @@ def _remove_calls(
         forgotten_before = min(before, control.clock.now() - LONGEST_QUEUED)
         traffic.runs.forget_cancelled(forgotten_before)
         traffic.cancels.forget_dropped(forgotten_before)
-
-    with suppress(StateDenied):  # the scheduler has usually done it
-        due_outcomes.record_all(control)
 
     traffic.entries.expire(before, network)
     total = traffic.calls.expire(

@@ -338,7 +338,7 @@ class _Loading:
         if len(row) != len(part.columns):
             raise self._reader.damage_error(f"{len(row)} values for {len(part.columns)} columns")
         for index in binary_indexes:
-            row[index] = b64decode(row[index])
+            row[index] = None if row[index] is None else b64decode(row[index])
         return tuple(row)
 
     def _insert(self, part: TableHeader, rows: list[tuple[Any, ...]]) -> None:

@@ -24,8 +24,8 @@ from flowctl.state.db.rows import among, delete, within
 from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, EventRow
 from flowctl.state.records.retention import Period
 from flowctl.state.records.tags import forget_tags
+lazy from flowctl.state.calls import due_repairs
 lazy from flowctl.state.db import catalogue, table_life
-lazy from flowctl.state.fleet import due_repairs
 lazy from flowctl.state.networks import canvas_deletion
 
 CHUNK = 1000

@@ -22,8 +22,7 @@ from flowctl.state.db.database import Repository, idempotent_writing, reading
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import among, select, write_events
 from flowctl.state.db.traffic_tables import SettlementRow
-lazy from flowctl.state.calls import call_ancestry
-lazy from flowctl.state.fleet import due_repairs
+lazy from flowctl.state.calls import call_ancestry, due_repairs
 
 _RECORD = 'SELECT id, network, run_id, status FROM "call" WHERE id = {0}'
 
@@ -88,7 +87,9 @@ class Settlements(Repository):
         ]
         write_events(database, events)
 
-        replays = {row.call_id: row.successor for row in recorded if row.kind in _AS_NEW_RUN}
+        replays: dict[str, str] = {
+            row.call_id: row.successor for row in recorded if row.kind in _AS_NEW_RUN
+        }
         due_repairs.reopen(database, {run_id for _, run_id in places.values()}, replays)
 
     @reading

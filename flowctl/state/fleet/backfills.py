@@ -10,17 +10,13 @@ from datetime import datetime
 from msgspec import structs
 
 from flowctl.model.addresses import QueueName
-from flowctl.model.calls.messages import Outgoing
-from flowctl.model.cluster.due_records import Backfill, DueRecord
+from flowctl.model.cluster.due_records import Backfill, Release
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros, moment
 from flowctl.state.db.rows import among, bump_revision, check_term, delete, insert, load, select
 from flowctl.state.db.rows import update as update_rows
 from flowctl.state.db.traffic_tables import BackfillRow as Row
 from flowctl.state.fleet.due_records import DueRecords
-
-Release = tuple[DueRecord, Sequence[Outgoing], DueRecord | None]
-"""A new record, the first messages of its run, and the record that it replaces."""
 
 
 class Backfills(Repository):

@@ -17,6 +17,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.due_records import DueOutcome, DueRecord
 from flowctl.model.ids import CallId
 from flowctl.model.networks.stored_schedules import id_in
+from flowctl.state.calls.due_repairs import keep_former
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks, insert_new
 from flowctl.state.db.database import Repository, reading, writing
@@ -24,7 +25,6 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import among, bump_revision, check_term, count, select, update
 from flowctl.state.db.traffic_tables import FireRow as Row
 from flowctl.state.db.traffic_tables import FormerRunRow
-from flowctl.state.fleet.due_repairs import keep_former
 lazy from flowctl.state.calls import redone_failures, run_rows
 
 # SQLite uses a partial index only if the query repeats its condition.

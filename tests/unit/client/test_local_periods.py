@@ -208,5 +208,6 @@ def test_a_recipe_is_checked(local, tmp_path, keys, message):
     recipe = f'processors: {{a: {{source: {{code: "{code}"}}, sockets: {{tick: {{{keys}}}}}}}}}'
     file = tmp_path / "clock.yaml"
     file.write_text(f"network: clock\n{recipe}\n")
-    with pytest.raises(RecipeError, match=message):
+    with pytest.raises(RecipeError) as raised:
         local.load(file)
+    assert message in str(raised.value.problems)

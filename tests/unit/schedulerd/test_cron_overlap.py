@@ -18,7 +18,7 @@ from flowctl.model.networks.schedule import Catchup, Overlap, PeriodSize, Schedu
 from flowctl.model.states import CallStatus
 from flowctl.planning.placement import plan
 from flowctl.services import change_log
-from flowctl.services.calls import backfills, schedules
+from flowctl.services.calls import backfills, due_outcomes, schedules
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
@@ -377,6 +377,7 @@ def test_outcomes_outlive_the_calls(plain):
         plain.after(1)
         plain.take(status)
     plain.clock.pass_(30 * 86400)
+    due_outcomes.record_all(plain.control)
     retention.collect(plain.control, retention.ages(plain.control))
     assert plain.control.store.traffic.calls.count(CallFilter()) == 0
 
