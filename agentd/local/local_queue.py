@@ -40,6 +40,7 @@ from flowctl.model.addresses import QueueName, is_dead, socket_of
 from flowctl.model.calls.held_calls import UNTIL_DECIDED, HeldCall
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Outgoing
+from flowctl.model.cluster.placement import Assignment
 from flowctl.model.local_run import Ending, LocalRunRequest
 from flowctl.model.networks.flow import SocketSpec, Track
 
@@ -70,6 +71,8 @@ class LocalQueue:
         self._consumers: dict[QueueName, str] = {}
         """The ID of the processor of each queue."""
         self._admissions: dict[str, Admission] = {}
+        self._processors: dict[str, Admission] = {}
+        """The same admissions, by the ID of their processor."""
         self._partitioned: dict[QueueName, SocketSpec] = {}
         """The sockets that hold calls for their partitions, and are not paused."""
         self._held_due_in = inf
@@ -111,14 +114,25 @@ class LocalQueue:
             admission.tasks = runner.tasks
             admission.cancellations = self._cancellations
             self._rates.add(admission, runner.assignment)
+            self._processors[runner.assignment.processor.id] = admission
+            self._consume(runner)
 
-            for queue, route in runner.triage.routes.items():
-                self._runners[queue] = runner
-                if route.socket.spec.has_partitions and not route.socket.paused:
-                    self._partitioned[route.socket.queue] = route.socket.spec
-                self._consumers[queue] = route.processor.id
-                self._admissions[queue] = admission
-                self._broker.default_ranks[queue] = route.rank
+    def reassign(self, runner: ProcessorRunner, assignment: Assignment) -> None:
+        """Give a processor that is served an assignment with further plugs."""
+        runner.assignment = assignment
+        runner.triage.assign(assignment)
+        self._processors[assignment.processor.id].assign(assignment)
+        self._held_lengths |= held_lengths(assignment)
+        self._consume(runner)
+
+    def _consume(self, runner: ProcessorRunner) -> None:
+        for queue, route in runner.triage.routes.items():
+            self._runners[queue] = runner
+            if route.socket.spec.has_partitions and not route.socket.paused:
+                self._partitioned[route.socket.queue] = route.socket.spec
+            self._consumers[queue] = route.processor.id
+            self._admissions[queue] = self._processors[route.processor.id]
+            self._broker.default_ranks[queue] = route.rank
 
     @property
     def next_due(self) -> float:

@@ -57,6 +57,14 @@ class SharedFlow:
             self.queue.serve(loaded)
         return [sentence for runner in loaded for sentence in runner.ignored]
 
+    def follow_plugs(self) -> None:
+        """Let the loaded processors use the plugs that were added since."""
+        deployments = [runner.assignment.deployment for runner in self._runners]
+        present = self.control.store.fleet.assignments_of(deployments)
+        by_id = {assignment.processor.id: assignment for assignment in present}
+        for runner in self._runners:
+            self.queue.reassign(runner, by_id[runner.assignment.processor.id])
+
     def run(self, until: float = inf) -> None:
         """Run the calls that are due until the clock has skipped so many seconds."""
         watching = debugger_clock.watching() if self._has_real_limits() else nullcontext()

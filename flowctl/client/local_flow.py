@@ -49,7 +49,7 @@ from flowctl.client.values import (
     with_marks,
 )
 from flowctl.errors import CallFailed, InvalidInput, NotFound, Refused, TimedOut
-from flowctl.model.addresses import address_of, split_name
+from flowctl.model.addresses import address_of, resolve_reference, split_name
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
@@ -58,7 +58,15 @@ from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.model.local_run import LocalRunRequest
-from flowctl.model.networks.flow import NetworkSpec, PlugKind, ProcessorSpec, Socket, Track
+from flowctl.model.networks.flow import (
+    NetworkSpec,
+    PlugKind,
+    PlugSpec,
+    ProcessorSpec,
+    Socket,
+    Track,
+)
+from flowctl.model.networks.naming import links_networks, outer_network
 from flowctl.model.states import CallStatus
 from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.formats.dictionaries import DICTS
@@ -137,6 +145,8 @@ class LocalFlow:
         self._seen: set[str] = set()
         """The runs whose failures the test knows."""
         self._isolated: set[str] = set()
+        self._unlinked: dict[str, list[PlugSpec]] = {}
+        """The plugs to networks that are not loaded, for each network that is not isolated."""
         self._inspected: set[str] = set()
         """The calls whose state the test has read, or that a warning has named."""
 
@@ -180,6 +190,8 @@ class LocalFlow:
 
         A list such as `[app, "test.yaml"]` and `variables` are as for `Flow.apply`.
 
+        A plug between two networks works once both are loaded.
+
         If `isolated`, the network has no plugs, and by default no schedule fires.
 
         Raises:
@@ -218,6 +230,9 @@ class LocalFlow:
                 self._clock.restart()
 
             run_recipe.apply(self._control, replace(parsed, spec=spec))
+            if not isolated:
+                self._unlinked[spec.name] = list(filter(links_networks, spec.plugs))
+                self._link()
             self._queue.scheduler.declare_queues()
 
             self._networks[spec.name] = replace(expanded, plugs=()) if isolated else expanded
@@ -362,10 +377,23 @@ class LocalFlow:
             with self._with_cause():
                 calls.refuse_failed(call)
 
+    def _link(self) -> None:
+        """Add the plugs between networks that are both loaded."""
+        for network, plugs in self._unlinked.items():
+            if due := [plug for plug in plugs if outer_network(plug) in self._unlinked]:
+                run_recipe.add_links(self._control, network, due)
+                self._unlinked[network] = [plug for plug in plugs if plug not in due]
+                self._flow.follow_plugs()
+
     def _is_handled(self, call: Call) -> bool:
         """Return whether a failed call, or the composition around it, has an error plug."""
-        plugs = self._networks[call.network].plugs
-        if any(plug.kind is PlugKind.ERROR and plug.source == call.socket for plug in plugs):
+        if any(
+            plug.kind is PlugKind.ERROR
+            and resolve_reference(network, plug.source) == (call.network, call.socket)
+            for network, spec in self._networks.items()
+            if network == call.network or call.network in self._unlinked
+            for plug in spec.plugs
+        ):
             return True
         return is_passed_on(self._control, call)
 

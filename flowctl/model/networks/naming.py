@@ -9,12 +9,14 @@ lazy from difflib import get_close_matches
 from msgspec import structs
 
 from flowctl.model.addresses import (
+    Address,
     QueueName,
     SocketName,
     SocketReference,
     address_of,
     has_network,
     named_queue,
+    network_in,
     queue_at,
     resolve_reference,
     short_name_of,
@@ -60,6 +62,11 @@ def leaves_network(plug: PlugSpec) -> bool:
 def links_networks(plug: PlugSpec) -> bool:
     """Return whether a plug begins or ends in another network."""
     return has_network(plug.source) or has_network(plug.target)
+
+
+def outer_network(plug: PlugSpec) -> str:
+    """Return the other network of a plug that links two networks."""
+    return network_in(Address(plug.target if has_network(plug.target) else plug.source))
 
 
 def resolve_target(network: str, plug: PlugSpec) -> tuple[str, SocketName]:

@@ -165,6 +165,15 @@ def apply(control: Control, recipe: recipe_reading.Recipe, origin: Origin = Orig
     recipes.apply(control, structs.replace(planned, is_forced=True))
 
 
+def add_links(control: Control, network: str, plugs: Sequence[PlugSpec]) -> None:
+    """Give a network of a private instance plugs to other networks, which `apply` has left out."""
+    stored = control.store.flows.spec(network)
+    spec = structs.replace(stored, plugs=(*stored.plugs, *plugs))
+    recipe = recipe_reading.Recipe(spec=spec, source=network, keeps_variables=True)
+    planned = recipes.plan(control, recipe, origin=Origin.EDIT, warns=False)
+    recipes.apply(control, structs.replace(planned, is_forced=True))
+
+
 def prepare(control: Control, recipe: recipe_reading.Recipe) -> recipe_reading.Recipe:
     """Return a recipe for a private instance: without its plugs to other networks.
 
