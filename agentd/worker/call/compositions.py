@@ -73,7 +73,8 @@ def launch_composition(
         version=outcome.version,
     )
 
-    finished = Finished(call=call, launch=Launch(canvas=canvas, input=NULL))
+    launch = Launch(canvas=canvas, input=NULL, resumes=message.resumes)
+    finished = Finished(call=call, launch=launch)
     if outcome.sends:
         routing.add_sends(finished, route, message, outcome)
     return finished

@@ -311,6 +311,8 @@ class Launch(Struct, frozen=True, kw_only=True):
 
     canvas: Canvas
     input: Value
+    resumes: str = ""
+    """That of the message of its call."""
 
 
 def answer_of(canvas: Canvas, result: Value) -> tuple[Message, Answer]:

@@ -367,6 +367,10 @@ class Message(Value, frozen=True, kw_only=True):
     """In a dead-letter queue: the original queue."""
     replays: str = ""
     """The call that this one repeats."""
+    resumes: str = ""
+    """An earlier call and a socket, with a space between them: the composition of this call begins
+    at that step, with the inputs that it had in the earlier call.
+    """
     tags: tuple[str, ...] = ()
     """Tags for its run, such as `order=4711`, that may not be on record yet."""
     tagged: int = 0

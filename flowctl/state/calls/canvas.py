@@ -73,7 +73,7 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import delete, select, update
 from flowctl.state.db.traffic_tables import CallRow
-lazy from flowctl.state.calls import former_records, returning_steps
+lazy from flowctl.state.calls import former_records, resumed_canvases, returning_steps
 
 KEEP_ROW = "ON CONFLICT (id) DO NOTHING"
 _FINAL_FAILURES = (REJECTED, BY_USER.type)
@@ -128,6 +128,10 @@ class Canvases:
         The set has the existing canvases that an earlier try of this batch has started, whose
         answer was lost. Another send with the same key has started the other existing canvases.
         """
+        for outcome in batch:
+            if outcome.launch and outcome.launch.resumes:
+                resumed_canvases.resume(self._database, outcome, outcome.launch)
+
         launched = [outcome.launch.canvas for outcome in batch if outcome.launch]
         outer = self._lock_outer(batch, launched)
         trees = {canvas.id: self._nested(canvas, outer) for canvas in launched}

@@ -20,7 +20,7 @@ NOT_INHERITED = {
     "id", "body", "content_type", "parent", "plug", "argument", "together", "attempt", "hops", "gathers",
     "canvas", "reply_to", "again", "keyed", "sent_at", "scheduled", "reason", "origin", "replays", "extra",
     "delayed_until", "expires", "tags", "tagged", "timed", "round", "polls", "resent", "schedule_id",
-    "passes_none", "key_suffices", "resends", "retried",
+    "passes_none", "key_suffices", "resends", "retried", "resumes",
 }  # fmt: skip
 RELEASED_JSON = {
     "id": 'c', "run_id": 'r', "body": 'MQ==', "content_type": 'text/plain', "parent": 'p', "plug": 'a-b',
