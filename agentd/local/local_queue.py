@@ -71,8 +71,6 @@ class LocalQueue:
         self._consumers: dict[QueueName, str] = {}
         """The ID of the processor of each queue."""
         self._admissions: dict[str, Admission] = {}
-        self._processors: dict[str, Admission] = {}
-        """The same admissions, by the ID of their processor."""
         self._partitioned: dict[QueueName, SocketSpec] = {}
         """The sockets that hold calls for their partitions, and are not paused."""
         self._held_due_in = inf
@@ -114,24 +112,25 @@ class LocalQueue:
             admission.tasks = runner.tasks
             admission.cancellations = self._cancellations
             self._rates.add(admission, runner.assignment)
-            self._processors[runner.assignment.processor.id] = admission
-            self._consume(runner)
+            self._consume(runner, admission)
 
     def reassign(self, runner: ProcessorRunner, assignment: Assignment) -> None:
         """Give a processor that is served an assignment with further plugs."""
+        served = [self._admissions[queue] for queue in runner.triage.routes]
         runner.assignment = assignment
         runner.triage.assign(assignment)
-        self._processors[assignment.processor.id].assign(assignment)
-        self._held_lengths |= held_lengths(assignment)
-        self._consume(runner)
+        for admission in served[:1]:
+            admission.assign(assignment)
+            self._held_lengths |= held_lengths(assignment)
+            self._consume(runner, admission)
 
-    def _consume(self, runner: ProcessorRunner) -> None:
+    def _consume(self, runner: ProcessorRunner, admission: Admission) -> None:
         for queue, route in runner.triage.routes.items():
             self._runners[queue] = runner
             if route.socket.spec.has_partitions and not route.socket.paused:
                 self._partitioned[route.socket.queue] = route.socket.spec
             self._consumers[queue] = route.processor.id
-            self._admissions[queue] = self._processors[route.processor.id]
+            self._admissions[queue] = admission
             self._broker.default_ranks[queue] = route.rank
 
     @property

@@ -36,8 +36,12 @@ def check_period_parameter(task: Task[..., Any]) -> None:
         ) from None
 
     needed = [one.name for one in others if one.default is one.empty and one.kind not in _BY_NAME]
-    if needed and "after" not in task.recipe_keys:
+    after = task.recipe_keys.get("after", ())
+    results = len(after) if isinstance(after, list | tuple) else 1
+    needed = [name for name in needed if name not in [one.name for one in others[:results]]]
+    if needed:
+        passed = "the period and one argument for each task in after" if results else "the period"
         raise InvalidInput(
-            f'{task.name}(): its schedule passes only the period, and no "{needed[0]}"',
+            f'{task.name}(): its schedule passes only {passed}, and no "{needed[0]}"',
             remedy="give that parameter a default",
         )

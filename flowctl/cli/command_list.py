@@ -61,6 +61,7 @@ COMMANDS = {
         ),
         ("logs", "logs", "Show logs of daemons, workers and calls."),
         ("trace", "traces", "Show the calls of a run as a tree, with timings."),
+        ("periods", "periods", "Show the periods of a scheduled task as a grid."),
         ("find", "find", "Find runs by a tag or key, and show where they are."),
         (
             "top",

@@ -19,7 +19,7 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
-from datetime import datetime
+from datetime import date, datetime
 from math import inf
 from typing import Any, Self
 
@@ -56,6 +56,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
 from flowctl.model.calls.values import Value
+from flowctl.model.cluster.period_states import PeriodState
 from flowctl.model.ids import CallId
 from flowctl.model.local_run import LocalRunRequest
 from flowctl.model.networks.flow import (
@@ -87,9 +88,12 @@ lazy from flowctl.client.schedules import ScheduleClient
 lazy from flowctl.services.calls import (
     approvals,
     argument_checks,
+    backfills,
     calls,
     canvases,
     outcomes,
+    period_grids,
+    rebuilds,
     webhooks,
 )
 lazy from flowctl.services.local import imported_code, private_instances, run_recipe
@@ -309,6 +313,35 @@ class LocalFlow:
                 )
             duration = duration.astimezone() - now
         self._run(self._clock.skipped + delay_seconds(duration))
+
+    def backfill(
+        self,
+        task: Task[..., Any] | str,
+        start: date | str,
+        end: date | str = "",
+        *,
+        again: bool = False,
+        from_step: Task[..., Any] | str = "",
+    ) -> None:
+        """Run past periods as `flowctl schedule backfill` does, and then those that need them."""
+        step = from_step if isinstance(from_step, str) else from_step.socket
+        with self._lock:
+            address = self._with_function(self._socket(task)).address
+            ends = str(start), str(end)
+            plan = backfills.plan(self._control, address, *ends, again=again, from_step=step)
+            rebuilds.submit(self._control, rebuilds.prepare(self._control, plan))
+            self._run()
+
+    def periods(
+        self, task: Task[..., Any] | str, start: date | str = "", end: date | str = ""
+    ) -> list[PeriodState]:
+        """Return the columns of `flowctl periods`, oldest first.
+
+        Each has `label`, `state`, `reason`, `is_late` and `steps`.
+        """
+        with self._lock:
+            address = self._socket(task).address
+            return period_grids.read(self._control, address, str(start), str(end)).periods
 
     def sent(self, task: Task[..., Any]) -> list[dict[str, Any]]:
         """Return the arguments, by name, of each send to a task by the test or by other tasks."""

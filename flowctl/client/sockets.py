@@ -22,7 +22,7 @@ from flowctl.model.networks.flow import Socket as Record
 from flowctl.services.calls.replies import to_pending_call
 from flowctl.services.outages import sending
 lazy from flowctl.client import bursts
-lazy from flowctl.services.calls import backfills, calls, streams
+lazy from flowctl.services.calls import backfills, calls, rebuilds, streams
 lazy from flowctl.services.networks import sockets
 
 
@@ -318,7 +318,7 @@ class Socket(PatternPart):
         control = self._session.control
         address = self._session.address(self._name)
         planned = backfills.plan(control, address, str(start), str(end), at_once=at_once or 0)
-        backfills.submit(control, planned)
+        rebuilds.submit(control, rebuilds.prepare(control, planned))
         return planned.times
 
     def _stream(self, values: Iterable[object], ahead: int) -> Iterator[Handle]:

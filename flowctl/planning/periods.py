@@ -9,6 +9,7 @@ from datetime import UTC, date, datetime, timedelta
 from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput
+from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.values import ARGUMENTS, JSON, Value
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.periods import Period
@@ -146,6 +147,10 @@ def _first_argument(socket: Socket, value: Value) -> object:
 
     if not (isinstance(given, dict) and given):
         return given
+    if value.content_type == BOUND and given.get("args"):
+        return given["args"][0]
+    if socket.task and not socket.task.arguments and "period" in given:
+        return given["period"]  # a program with `after`
     if socket.task and socket.task.arguments:
         return given.get(socket.task.arguments[0].name)
     return next(iter(given.values())) if value.content_type == ARGUMENTS else given

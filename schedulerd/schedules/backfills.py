@@ -21,6 +21,7 @@ from flowctl.planning.due_runs import first_run
 from flowctl.services.calls import due_outcomes, run_states
 from flowctl.services.control import Control
 from schedulerd.queues.outbox import publish
+from schedulerd.schedules.dependents import Dependents
 
 log = logging.getLogger(__name__)
 
@@ -31,7 +32,8 @@ _MOST_HANDLED = 200
 class Releases:
     """The backfills of all schedules, in one term."""
 
-    def __init__(self, control: Control, term: int) -> None:
+    def __init__(self, control: Control, term: int, dependents: Dependents) -> None:
+        self._dependents = dependents
         self._control = control
         self._term = term
         self._times: dict[str, Sequence[datetime]] = {}
@@ -90,24 +92,14 @@ class Releases:
 
     def _release(self, backfill: Backfill, stored: StoredSchedule, free: int, now: datetime) -> int:
         store = self._control.store
-        if backfill.id not in self._times:
-            self._times[backfill.id] = store.backfills.times(backfill.id)
+        try:
+            runs, position = self._next_runs(backfill, stored, free, now)
+        except InvalidInput as error:  # such as a time zone that this host does not know
+            log.error("cannot backfill the schedule %s: %s", stored.address, error)
+            return 0
 
-        runs: list[Release] = []
-        position = backfill.released
-        for due in self._times[backfill.id][position : position + _MOST_HANDLED]:
-            if len(runs) == free:
-                break
-            position += 1
-            old = store.due_records.get(backfill.socket, due)
-            if not self._is_needed(backfill, old):
-                continue
-            try:
-                runs.append(self._run_of(backfill, stored, due, old, now))
-            except InvalidInput as error:  # such as a time zone that this host does not know
-                log.error("cannot backfill the schedule %s: %s", stored.address, error)
-                return 0
-
+        if position == backfill.released:
+            return 0
         started = store.backfills.release(backfill, position, runs, term=self._term)
         messages = [message for _, sent, _ in started or () for message in sent]
         # Due times that were passed over, or are blocked, have taken no place.
@@ -117,6 +109,39 @@ class Releases:
             publish(self._control, messages)
         return len(started or ())
 
+    def _next_runs(
+        self, backfill: Backfill, stored: StoredSchedule, free: int, now: datetime
+    ) -> tuple[list[Release], int]:
+        """Return runs for the free places, and the position of the backfill after them."""
+        is_dependent = backfill.id != backfill.origin
+        others = self._unreleased(backfill) if is_dependent else {}
+
+        runs: list[Release] = []
+        position = backfill.released
+        for due in self._times_of(backfill)[position : position + _MOST_HANDLED]:
+            if len(runs) == free:
+                break
+            old = self._control.store.due_records.get(backfill.socket, due)
+            if is_dependent and self._dependents.must_wait(backfill, due, old, others):
+                break
+            position += 1
+            if self._is_needed(backfill, old):
+                runs.append(self._run_of(backfill, stored, due, old, now))
+        return runs, position
+
+    def _times_of(self, backfill: Backfill) -> Sequence[datetime]:
+        if backfill.id not in self._times:
+            self._times[backfill.id] = self._control.store.backfills.times(backfill.id)
+        return self._times[backfill.id]
+
+    def _unreleased(self, dependent: Backfill) -> dict[QueueName, tuple[Sequence[datetime], int]]:
+        """Return the due times and the position of the other backfills of the same request."""
+        return {
+            other.socket: (self._times_of(other), other.released)
+            for other in self._control.store.backfills.find()
+            if other.origin == dependent.origin and other.id != dependent.id
+        }
+
     def _is_needed(self, backfill: Backfill, old: DueRecord | None) -> bool:
         """Return whether a due time is still to run; something else may have run it meanwhile."""
         if old is None:
@@ -124,6 +149,8 @@ class Releases:
         if old.outcome.is_open:
             return False
 
+        if old.outcome is DueOutcome.GOOD and self._dependents.can_renew(old):
+            return True
         if backfill.again and old.outcome is DueOutcome.GOOD:
             return old.sent_at is None or old.sent_at <= backfill.requested_at
         if not old.outcome.needs_run:
@@ -141,7 +168,17 @@ class Releases:
         old: DueRecord | None,
         now: datetime,
     ) -> Release:
-        record, message = first_run(stored, due, now, backfill_id=backfill.id)
         if stored.schedule.after:
-            return replace(record, outcome=DueOutcome.BLOCKED, run_id="", sent_at=None), [], old
-        return record, [message], old
+            record, messages = self._dependents.run_of(stored, due, backfill.id, now)
+        else:
+            record, message = first_run(stored, due, now, backfill_id=backfill.id)
+            messages = [message]
+
+        if backfill.from_step and old and messages:
+            resumes = f"{old.run_id} {backfill.from_step}"
+            messages = [
+                replace(one, message=replace(one.message, resumes=resumes)) for one in messages
+            ]
+            # Its steps get the inputs of the former run, which are as outdated as they were.
+            record = replace(record, upstream=old.upstream)
+        return record, messages, old

@@ -31,6 +31,7 @@ from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
 from schedulerd.queues.outbox import publish
 from schedulerd.schedules.backfills import Releases
 from schedulerd.schedules.declared import DeclaredSchedules
+from schedulerd.schedules.dependents import Dependents
 from schedulerd.schedules.open_runs import OpenDueRuns
 from schedulerd.schedules.overlap import ScheduledRuns
 from schedulerd.schedules.steps import plan_hold, plan_step, skipped
@@ -79,7 +80,8 @@ class Cron:
         self._waiting: dict[QueueName, _Waiting] = {}
         self._runs = ScheduledRuns(control)
         self._open = OpenDueRuns(control)
-        self._releases = Releases(control, term)
+        self._dependents = Dependents(control, term)
+        self._releases = Releases(control, term, self._dependents)
         self._next_check: datetime | None = None
         self._backlog: _Backlog | None = None
         self._latest: datetime | None = None
@@ -123,13 +125,18 @@ class Cron:
         return calls
 
     def _continue_records(self, now: datetime) -> int:
-        """Record the outcomes of ended runs, release backfills, and return their new records."""
+        """Record the outcomes of ended runs, start what has waited for them, and count that."""
         if self._open.is_due:
-            self._open.check()
-            self._releases.note_change()  # also if the retention has recorded the outcomes
-        if released := self._releases.run(self._served, now):
+            self._dependents.note_ended(self._open.check())
+            # The retention may have recorded further outcomes.
+            self._dependents.check_again(is_last=self._open.check_at == inf)
+            self._releases.note_change()
+
+        started = self._dependents.run(self._served, now)
+        started += self._releases.run(self._served, now)
+        if started:
             self._open.expect()
-        return released
+        return started
 
     def rest(self, now: datetime) -> float:
         """Return the seconds until the next due time or check of a run, as far as it is known."""
@@ -137,7 +144,7 @@ class Cron:
         waits.append(self._open.check_at - self._control.clock.monotonic())
         if self._runs.holding:
             waits.append(self._runs.check_at - self._control.clock.monotonic())
-        is_ready = self._releases.is_due or any(self._ready())
+        is_ready = self.can_release or any(self._ready())
         return SHORTEST if is_ready else max(min(waits), SHORTEST)
 
     def seconds_to_due_time(self, now: datetime) -> float:
@@ -146,8 +153,8 @@ class Cron:
 
     @property
     def can_release(self) -> bool:
-        """Whether a further call of `fire` may release due times of a backfill."""
-        return self._releases.is_due
+        """Whether a further call of `fire` may start a dependent period, or one of a backfill."""
+        return self._releases.is_due or self._dependents.is_due
 
     def check_runs(self, moment: float = inf) -> None:
         """Find out which awaited runs have ended, if that check is due at a monotonic time."""
@@ -209,6 +216,8 @@ class Cron:
             name = step.stored.fire_name
             started: list[str] = [fire.call_id for fire, sent in step.fires if sent]
             calls += len(started)
+            for fire in (fire for fire, _ in step.fires if fire.is_blocked):
+                self._dependents.expect(name, fire.due_at)
             holding = busy.get(name, started) if name in exclusive else []
             self._note_waiting(step.stored, left[name], holding)
 
@@ -268,6 +277,7 @@ class Cron:
         self._open.expect()
         self._open.hurry()
         self._releases.expect()
+        self._dependents.follow(model.sockets)
         self._revision = model.revision
 
     def _read_waiting(self, sockets: Collection[QueueName]) -> None:

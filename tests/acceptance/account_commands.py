@@ -24,7 +24,7 @@ OPEN = """
 READ = """
     status; ls processors; show processor price; top; graph; tree; why price; events; history; trace {call}
     result {call}; find 4711; export; plan -; diff -; whoami; versions shop; logs -n shop
-    alerts ls; alerts rules; errors ls; errors explain; errors show {failed}; queue ls; schedule ls; gate ls; gate show valve
+    alerts ls; alerts rules; errors ls; errors explain; errors show {failed}; queue ls; schedule ls; periods idle.held; gate ls; gate show valve
     task ls; task functions price; task code price.echo; data ls rates; user ls; user show {me}; secret ls
     store ls; library ls; library search csv; library show http-request; wait processor price --for ready; db check
 """

@@ -128,6 +128,7 @@ OTHER_COMMANDS = {
         context show, user show, show node, show agent, show scheduler, show task,
         show plug, show wait, show approval, show deployment, show worker, show event, show schedule,
         show change, show version, show rollout, show alert, show channel""",
+    "prints the range that it is given": "periods",
     "prints findings and totals": "status, why, doctor",
     "reads a whole file, folder or table of settings": """
         alerts rules, task functions, host status, service status""",
@@ -175,6 +176,7 @@ TABS = {
 }
 OTHER_TABS = {
     "draws one network or run, and counts what it folds": "graph, past, path, trace, tree, users",
+    "reads earlier periods when the cursor reaches them": "periods",
     "shows charts": "monitor, stats",
     "has a test of its own": "overview, source",
     "reads a whole file, folder or table of settings": "clusters, output",
@@ -212,5 +214,6 @@ OTHER_METHODS = {
     "needs an app; see the test of apps": """
         App.list_runs, App.alist_runs, Approval.pending, Approval.apending, Schedules.*list""",
     "returns all of one test": """
-        LocalFlow.sent, LocalFlow.approvals, LocalFlow.results, LocalFlow.failures""",
+        LocalFlow.sent, LocalFlow.approvals, LocalFlow.results, LocalFlow.failures,
+        LocalFlow.periods""",
 }

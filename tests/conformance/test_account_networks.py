@@ -132,6 +132,7 @@ _PLACES = {
     """INSERT INTO canvas VALUES ('m{0}', FALSE, '{{"network": "shop", "exit": "", "program":
         {{"steps": [{{"socket": "a.b"}}, {{"socket": "{0}/a.b"}}]}}}}')""",
     'UPDATE processor SET spec = \'{{"canvas": "a.b | {0}/a.b"}}\'',
+    'UPDATE socket SET spec = \'{{"schedule": {{"after": ["a.b", "{0}/daily"]}}}}\'',
     "UPDATE socket SET queue = '{0}.a.b'",
     "UPDATE plug SET queue = '{0}.a.b'",
 }

@@ -18,7 +18,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.model.networks.stored_schedules import ALL_KEYS
 from flowctl.recipe.syntax.times import seconds
-lazy from flowctl.services.calls import backfills, keyed_schedules, schedules
+lazy from flowctl.services.calls import backfills, keyed_schedules, rebuilds, schedules
 lazy from flowctl.services.control import Control
 
 app = command_app(group=True)
@@ -29,6 +29,17 @@ Name = Annotated[
         metavar="TASK",
         help="Task, such as report; report:KEY is one of its run-time schedules.",
         autocompletion=complete_socket,
+    ),
+]
+Again = Annotated[
+    bool, typer.Option("--again", help="Also repeat the periods that have succeeded.")
+]
+FromStep = Annotated[
+    str,
+    typer.Option(
+        "--from-step",
+        metavar="STEP",
+        help="Begin each run at this step, with the inputs that it had in the previous run.",
     ),
 ]
 
@@ -156,6 +167,7 @@ def fire(ctx: typer.Context, socket: Name) -> None:
     name="backfill",
     epilog=(
         "flowctl schedule backfill price.refresh --from 2026-11-01 --to 2026-11-30\n"
+        "flowctl schedule backfill daily --from 2026-12-10 --again --from-step clean\n"
         "flowctl schedule backfill price.refresh --pause"
     ),
 )
@@ -180,6 +192,8 @@ def backfill(
             help="Runs that are open at the same time (default: 3; 1 if overlap is not allow).",
         ),
     ] = None,
+    again: Again = False,
+    from_step: FromStep = "",
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Show what would run, and change nothing.")
     ] = False,
@@ -194,15 +208,15 @@ def backfill(
 ) -> None:
     """Run the past periods or due times of a schedule that are missing or have failed.
 
-    Times without an offset are in the time zone of the schedule. Without options, show the progress
-    of the task's backfills.
+    The periods that need these by `after` run afterwards. Times without an offset are in the time
+    zone of the schedule. Without options, show the progress of the task's backfills.
     """
     session = session_of(ctx)
     given: dict[backfills.Change, bool] = {"pause": pause, "resume": resume, "cancel": cancel}
     actions = [action for action, is_given in given.items() if is_given]
     if len(actions) + bool(start) > 1:
         raise InvalidInput("give one of --from, --pause, --resume and --cancel")
-    if not start and (end or dry_run or (at_once and not resume)):
+    if not start and (end or dry_run or again or from_step or (at_once and not resume)):
         raise InvalidInput("the backfill has no start", remedy="add --from TIME")
 
     with session.control() as control:
@@ -211,20 +225,27 @@ def backfill(
                 session.flags, socket, backfills.change(control, socket, actions[0], at_once or 0)
             )
         elif start:
-            planned = backfills.plan(control, socket, start, end, at_once=at_once or 0)
-            _request_backfill(session, control, planned, is_dry=dry_run, yes=yes)
+            planned = backfills.plan(
+                control, socket, start, end, at_once=at_once or 0, again=again, from_step=from_step
+            )
+            _request_backfill(
+                session, control, rebuilds.prepare(control, planned), is_dry=dry_run, yes=yes
+            )
         else:
             _show_backfills(session.flags, control, socket)
 
 
 def _request_backfill(
-    session: Session, control: Control, planned: backfills.BackfillPlan, *, is_dry: bool, yes: bool
+    session: Session, control: Control, rebuild: rebuilds.Rebuild, *, is_dry: bool, yes: bool
 ) -> None:
     flags = session.flags
+    planned = rebuild.plan
+    details = "".join(f"\n  {line}" for line in rebuild.details)
     if not is_dry:
-        if planned.due and flags.is_interactive and sys.stdin.isatty():
-            session.confirm(f"{planned.preview}\nContinue?", yes=yes)
-        backfills.submit(control, planned)
+        has_terminal = flags.is_interactive and sys.stdin.isatty()
+        if planned.due and (planned.again or has_terminal):
+            session.confirm(f"{planned.preview}{details}\nContinue?", yes=yes)
+        rebuilds.submit(control, rebuild)
 
     schedule = planned.stored.schedule
     document = {
@@ -233,8 +254,19 @@ def _request_backfill(
         "outcomes": {**planned.running, **planned.staying},
         "at_once": planned.at_once,
         "period": schedule.period,
+        "code": rebuild.code,
+        "from_step": planned.from_step,
+        "dependents": [
+            {
+                "task": one.task,
+                "periods": [period.label for period in one.periods],
+                "code": one.code,
+                "obstacle": one.obstacle,
+            }
+            for one in rebuild.dependents
+        ],
     }
-    sentence = planned.preview if is_dry else planned.sentence
+    sentence = (planned.preview if is_dry else planned.sentence) + details
     show_done(flags, "schedule", planned.stored.name, sentence, document)
     if planned.due and not is_dry:
         report_unserved(session, control, [planned.socket.queue])

@@ -68,7 +68,7 @@ EFFECTS = {
         "config view, alerts ls, errors ls|explain, queue ls|peek, data ls, gate ls, "
         "schedule ls, task ls|functions, secret ls",
         document="try, plan, diff, export, rollout status, status, show, describe, logs, trace, "
-        "graph, result, errors show, wait, gate show",
+        "graph, periods, result, errors show, wait, gate show",
         text="ui, serve",
     ),
     **_declare(

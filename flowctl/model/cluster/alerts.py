@@ -39,6 +39,7 @@ METRICS: dict[str, dict[str, str]] = {
         "late": "seconds since it should have fired",
         "skipped": "recent due times that `catchup` has left out, and no backfill has run",
     },
+    "period": {"overdue": "seconds since its `ready_by`, while it is not good"},
     "broker": {"blocked": "seconds for which it has accepted no messages"},
     "database": {"unreachable": "seconds for which a scheduler has not been able to use it"},
     "server": {
@@ -204,4 +205,6 @@ def subject(kind: str, name: str, alert: str) -> tuple[str, str]:
         "server",
     ):  # no objects: show the alert
         return "alert", alert
+    if kind == "period":  # named `SOCKET PERIOD`
+        return "socket", name.partition(" ")[0]
     return ("socket" if kind in ("schedule", "task") else kind), name

@@ -112,6 +112,11 @@ class Backfill(Struct, frozen=True, kw_only=True):
     resumed_at: datetime
     """When it was last requested or resumed; a later pause of its schedule holds it."""
 
+    @property
+    def origin(self) -> str:
+        """The ID of the backfill that a user has requested; that of a dependent task extends it."""
+        return self.id.partition(".")[0]
+
     def is_held(self, stored: StoredSchedule) -> bool:
         """Return whether its own pause or that of its schedule stops its releases."""
         return self.paused or (stored.schedule.paused and self.resumed_at < stored.timed_at)

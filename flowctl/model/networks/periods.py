@@ -4,6 +4,7 @@ from datetime import UTC, date, datetime, time, timedelta, tzinfo
 
 from msgspec import Struct
 
+from flowctl.base.real_datetime import DATETIME
 from flowctl.model.networks.schedule import PeriodSize
 
 _HOUR = timedelta(hours=1)
@@ -41,7 +42,7 @@ class Period(Struct, frozen=True):
             day -= timedelta(days=day.weekday())
         elif size is PeriodSize.MONTH:
             day = day.replace(day=1)
-        return Period(size, datetime.combine(day, time(), zone).astimezone(UTC), zone)
+        return Period(size, DATETIME[0].combine(day, time(), zone).astimezone(UTC), zone)
 
     @staticmethod
     def last_complete(size: PeriodSize, moment: datetime, zone: tzinfo) -> Period:
@@ -71,7 +72,7 @@ class Period(Struct, frozen=True):
         """
         start = self.start
         if self.size is not PeriodSize.HOUR:
-            start = datetime.combine(self.first_day, time(), UTC)
+            start = DATETIME[0].combine(self.first_day, time(), UTC)
         return start.replace(microsecond=_SIZES.index(self.size) + 1)
 
     @property

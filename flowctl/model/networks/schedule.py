@@ -53,7 +53,7 @@ class Schedule(Struct, frozen=True, kw_only=True):
     ] = None
     after: Annotated[
         tuple[str, ...],
-        RecipeKey("Tasks whose periods must be good before a period starts.", "some_text"),
+        RecipeKey("Tasks whose periods must be good before a period starts.", "tasks"),
     ] = ()
     ready_by: Annotated[
         str, RecipeKey("Raise an alert if a period is not good by this time.", "some_text")

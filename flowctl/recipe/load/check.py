@@ -22,6 +22,7 @@ from flowctl.recipe.load.tasks import Read, check_tasks
 from flowctl.recipe.load.wiring import check_wiring
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.scalars import is_function
+lazy from flowctl.recipe.load.period_links import check_period_links
 lazy from flowctl.recipe.syntax import requirements
 
 
@@ -41,6 +42,8 @@ def check(
     check_nodes(spec.processors, placed, notes)
     check_partitions(spec.processors, notes)
     check_tasks(spec, placed, notes, read)
+    if any(socket.schedule for processor in spec.processors for socket in processor.sockets):
+        check_period_links(spec, notes)
     _check_deployments(spec, notes)
     _check_env_files(spec, notes)
     if not notes.problems:  # a plug with a mistake may be the missing way

@@ -426,6 +426,7 @@ ENGINE_NETWORK = _name(r"[A-Za-z0-9][^\s]*", "host, none, or the name of a netwo
 ENGINE_USER = _name(rf"{_USER}(?::{_USER})?", "a user, or USER:GROUP")
 SOCKET = Plain("the name of a function", _task_of_socket)
 STEP = Plain("a socket such as a.x, or a canvas such as a.x | [b.y, c.z(limit=3)]", _step)
+TASKS = Forms(Plain("the name of a task", lambda word: (_some_text(word),)), ListOf(SOME_TEXT))
 STEPS = Forms(STEP, ListOf(STEP))
 ERRORS = choice("stop", "keep")
 PLUG = Plain('"a.b -> c.d" or "a.b !> c.d"', _plug)

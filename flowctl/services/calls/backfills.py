@@ -15,9 +15,11 @@ from msgspec.structs import replace
 
 from flowctl.base.text.formatting import plural
 from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.addresses import QueueName, address_of_queue
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.due_records import Backfill, DueOutcome, DueRecord
 from flowctl.model.cluster.journal import Entry
+from flowctl.model.cluster.period_states import OUTDATED
 from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.periods import Period
@@ -29,7 +31,7 @@ from flowctl.planning.schedule import due_text, latest, next_due, times_between,
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.control import Control
 lazy from flowctl.services import change_log
-lazy from flowctl.services.calls import due_outcomes, schedules
+lazy from flowctl.services.calls import due_outcomes, period_inputs, schedules
 
 MAX_TIMES = 100_000
 """Due times in one backfill."""
@@ -123,9 +125,12 @@ class Progress(Struct, frozen=True):
     def sentence(self) -> str:
         """Its state in one line."""
         backfill = self.backfill
+        subject = (
+            "" if backfill.id == backfill.origin else f" of {address_of_queue(backfill.socket)}"
+        )
         return (
-            f"backfill {self.status}: {backfill.released - self.running:,} of {backfill.total:,} "
-            f"ended, {self.running:,} open, {backfill.at_once} at once"
+            f"backfill{subject} {self.status}: {backfill.released - self.running:,} of "
+            f"{backfill.total:,} ended, {self.running:,} open, {backfill.at_once} at once"
         )
 
 
@@ -198,7 +203,7 @@ def _plan(
     _check_at_once(options.at_once)
     store = control.store
     schedule = stored.schedule
-    records = _records(control, stored, times)
+    records = records_for(control, stored, times)
     forgotten = store.scheduling.remembered_since(stored.fire_name)
     earlier = {
         due: backfill
@@ -207,6 +212,8 @@ def _plan(
     }
     # The scheduler counts from the latest recorded time, and must find all those that it owes.
     is_caught_up = schedule.catchup is Catchup.ALL and not (schedule.paused or schedule.period)
+
+    outdated = period_inputs.outdated(control, socket, records.values()) if schedule.after else ()
 
     due: list[datetime] = []
     running, staying = Counter[str](), Counter[str]()
@@ -222,6 +229,9 @@ def _plan(
             continued[backfill.id] = backfill
         if backfill or (is_caught_up and time > stored.handled_until):
             staying[QUEUED] += 1
+        elif key in outdated:
+            due.append(key)
+            running[OUTDATED] += 1
         elif outcome.needs_run or (options.again and not outcome.is_open):
             due.append(key)
             running[outcome.value] += 1
@@ -248,7 +258,7 @@ def _check_at_once(at_once: int) -> None:
         raise InvalidInput(f"a backfill cannot have {at_once:,} runs at once", remedy=remedy)
 
 
-def _records(
+def records_for(
     control: Control, stored: StoredSchedule, times: Sequence[datetime]
 ) -> dict[datetime, DueRecord]:
     """Return the record of each of these ascending times that has one, with its present outcome."""
@@ -325,8 +335,8 @@ def _complete_keys(
 
 def _range(schedule: Schedule, start: str, end: str, now: datetime) -> tuple[datetime, datetime]:
     """Return the first and the last moment of a range."""
-    first = _moment(schedule, start, now, is_end=False)
-    last = _moment(schedule, end, now, is_end=True) or now
+    first = moment_of(schedule, start, now, is_end=False)
+    last = moment_of(schedule, end, now, is_end=True) or now
     if first is None or first < _EARLIEST:
         raise InvalidInput(f'invalid start "{start}"', remedy="give a date such as 2026-11-01")
     if first > now:
@@ -339,14 +349,21 @@ def _range(schedule: Schedule, start: str, end: str, now: datetime) -> tuple[dat
     return first, min(last, now + _LONGEST_GAP)
 
 
-def _moment(schedule: Schedule, text: str, now: datetime, *, is_end: bool) -> datetime | None:
+def moment_of(schedule: Schedule, text: str, now: datetime, *, is_end: bool) -> datetime | None:
+    """Return the start or the end of a range; None for an empty text."""
     if schedule.period == "month" and len(text) == _MONTH_LENGTH and text[4] == "-":
         return periods.parse_period(schedule, text).start
     return moment(text, now, zone=zone_of(schedule), is_end=is_end)
 
 
-def submit(control: Control, planned: BackfillPlan) -> Backfill | None:
+def submit(
+    control: Control,
+    planned: BackfillPlan,
+    dependents: Sequence[tuple[QueueName, Sequence[Period]]] = (),
+) -> Backfill | None:
     """Store the request of a plan, and return it; None if it has no due times.
+
+    `dependents` are tasks with the periods that run afterwards (`rebuilds.py`).
 
     Raises:
         Refused: another user locked the network, or the scheduler is of an earlier release.
@@ -375,11 +392,16 @@ def submit(control: Control, planned: BackfillPlan) -> Backfill | None:
         arguments += [option, label_of(stored.schedule, due)]
 
     def work() -> tuple[None, Entry]:
-        if continued := [earlier.id for earlier in planned.continued]:
+        if continued := [earlier.id for earlier in _with_dependents(control, planned.continued)]:
             at_once = planned.at_once if planned.changes_at_once else 0
             store.backfills.pause(continued, paused=False, at_once=at_once)
         if planned.due:
             store.backfills.add(backfill, planned.due)
+        for number, (task, following) in enumerate(dependents):
+            keys = [period.key for period in following]
+            own = replace(backfill, id=f"{backfill.id}.{number:03}", socket=task, total=len(keys))
+            own = replace(own, period=following[0].size, again=False, from_step="")
+            store.backfills.add(own, keys)
         return None, _entry(control, planned.socket, arguments, planned.sentence)
 
     store.journal.keep(work)
@@ -395,7 +417,15 @@ def _entry(control: Control, socket: Socket, arguments: Sequence[str], result: s
 
 def backfills_of(control: Control, stored: StoredSchedule) -> list[Backfill]:
     """Return the backfills that the name of a schedule means in `change` and `progress`."""
-    return control.store.backfills.find(stored.fire_name)
+    return _with_dependents(control, control.store.backfills.find(stored.fire_name))
+
+
+def _with_dependents(control: Control, own: Sequence[Backfill]) -> list[Backfill]:
+    ids = {backfill.id for backfill in own}
+    everywhere = control.store.backfills.find() if own else []
+    return [
+        backfill for backfill in everywhere if not ids.isdisjoint((backfill.id, backfill.origin))
+    ]
 
 
 def progress(control: Control, stored: StoredSchedule) -> list[Progress]:
@@ -404,7 +434,8 @@ def progress(control: Control, stored: StoredSchedule) -> list[Progress]:
     def status_of(backfill: Backfill) -> str:
         if backfill.paused:
             return "paused"
-        return "paused with its schedule" if backfill.is_held(stored) else "running"
+        is_held = backfill.socket == stored.fire_name and backfill.is_held(stored)
+        return "paused with its schedule" if is_held else "running"
 
     count = control.store.due_records.count_running
     return [Progress(one, count(one.id), status_of(one)) for one in backfills_of(control, stored)]

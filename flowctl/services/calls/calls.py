@@ -329,7 +329,7 @@ def messages(
     if socket.spec.named_by:
         check_events(socket, payloads)
     if has_period := socket.spec.has_period:
-        payloads = period_sends.with_periods(socket, payloads, control.clock.now())
+        payloads = period_sends.with_inputs(control, socket, payloads)
     payloads = sendable(control, socket.network, payloads, socket.name, has_key=bool(options.key))
     if socket.task and socket.task.result and not options.is_checked:
         check_arguments(control, socket, payloads)

@@ -22,7 +22,7 @@ from flowctl.model.states import CallStatus
 from flowctl.planning import periods
 from flowctl.planning.schedule import due_in_zone
 from flowctl.services.control import Control
-lazy from flowctl.services.calls import due_outcomes
+lazy from flowctl.services.calls import due_outcomes, period_inputs
 
 
 def with_periods(socket: Socket, payloads: Sequence[Payload], now: datetime) -> list[Payload]:
@@ -51,6 +51,14 @@ def with_periods(socket: Socket, payloads: Sequence[Payload], now: datetime) -> 
     except InvalidInput as error:
         message = f"nothing was sent to {socket.name}: {error.message}"
         raise InvalidInput(message, remedy=error.remedy) from None
+
+
+def with_inputs(control: Control, socket: Socket, payloads: Sequence[Payload]) -> list[Payload]:
+    """Return the result of `with_periods`, with the results that `after` passes."""
+    complete = with_periods(socket, payloads, control.clock.now())
+    if socket.spec.schedule and socket.spec.schedule.after:
+        return [period_inputs.with_results(control, socket, payload) for payload in complete]
+    return complete
 
 
 def with_due(socket: Socket, message: Message, now: datetime) -> Message:
@@ -122,6 +130,7 @@ def claim(control: Control, socket: Socket, message: Message) -> Failure | None:
         run_id=message.id,
         backfill_id=BY_SEND,
         sent_at=now,
+        upstream=period_inputs.used_by_send(control, socket, period),
     )
     while True:
         stored, record = _read(control, socket, period, own=message.id)

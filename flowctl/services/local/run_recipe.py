@@ -183,7 +183,7 @@ def prepare(control: Control, recipe: recipe_reading.Recipe) -> recipe_reading.R
         Refused: the variable of a secret is not set.
     """
     spec = structs.replace(recipe.spec, plugs=inner_plugs(recipe.spec))
-    recipe = structs.replace(recipe, spec=spec, keeps_variables=True)
+    recipe = structs.replace(recipe, spec=spec, keeps_variables=True, is_private=True)
     if any(processor.secrets() for processor in recipe.spec.processors):
         # A secret belongs to a network, and must be there before the first executor starts.
         empty_network = recipe_reading.Recipe(

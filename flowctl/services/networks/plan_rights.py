@@ -2,7 +2,7 @@
 
 from flowctl.model.addresses import has_network, network_in
 from flowctl.model.cluster.access import Right
-from flowctl.model.networks.flow import PlugSpec
+from flowctl.model.networks.flow import PlugSpec, SocketSpec
 from flowctl.recipe.changes.diff import Changes
 from flowctl.services.control import Control
 
@@ -15,3 +15,12 @@ def check_links(control: Control, changes: Changes) -> None:
             for right, end in ends:
                 if has_network(end):
                     control.may_write(right, network_in(end))
+
+    for change in changes.of("socket"):
+        for name in _needed_tasks(change.after) - _needed_tasks(change.before):
+            if has_network(name):
+                control.may_write(Right.DEVELOP, network_in(name))
+
+
+def _needed_tasks(spec: object) -> set[str]:
+    return set(spec.schedule.after) if isinstance(spec, SocketSpec) and spec.schedule else set()

@@ -92,6 +92,8 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     """Empty for production; None until `recipes.as_copy` has decided it."""
     secrets: tuple[Secret, ...] = ()
     """In a saved plan: the new values of its secret variables."""
+    is_private: bool = False
+    """Whether it is for a private instance, which lacks the networks that it names."""
     keeps_variables: bool = False
     """Whether secrets may stay in `env`, as in a private instance, which nobody else reads."""
 

@@ -47,6 +47,7 @@ lazy from flowctl.services.networks import (
     environment_plans,
     kept_results,
     linked_joins,
+    linked_periods,
     old_pythons,
     older_commits,
     pinned_containers,
@@ -165,6 +166,7 @@ CHECKS: tuple[Precondition | Warns | OfNetworks | OfRelease | Refuses | Notes, .
     ),
     OfNetworks(lambda control, plans: _with_connection_warnings(control, plans)),
     OfNetworks(lambda control, plans: linked_joins.review(control, plans)),
+    OfNetworks(lambda control, plans: linked_periods.review(control, plans)),
     OfNetworks(lambda _control, plans: [_with_missing_variables(plan) for plan in plans]),
     OfNetworks(lambda _control, plans: [_with_undefined_variables(plan) for plan in plans]),
     # Commits, canaries and capacity.

@@ -69,14 +69,14 @@ def refers(column: str, table: str, key: str) -> str:
     return if_limited(f"EXISTS (SELECT 1 FROM {table} AS owner WHERE owner.{key} = {column})")
 
 
-def mentions_none(texts: str) -> str:
+def mentions_none(texts: str, socket: str = r"[\w-]+\.[\w-]") -> str:
     """Return the condition that no text of a query names a socket of another network.
 
-    Such a socket is `network/processor.socket`.
+    Such a socket is `network/processor.socket`; `socket` is the pattern of what follows the slash.
     """
     return if_limited(
         f"NOT EXISTS (SELECT 1 FROM {texts} AS found (text),"
-        r" regexp_matches(found.text, '([\w-]+)/[\w-]+\.[\w-]', 'g') AS named"
+        rf" regexp_matches(found.text, '([\w-]+)/{socket}', 'g') AS named"
         f" WHERE named[1] NOT LIKE ALL ({NETWORKS}))"
     )
 

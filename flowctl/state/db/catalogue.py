@@ -348,6 +348,7 @@ TASK = Declaration(
     excerpt=Excerpt(),
 )
 
+_NAMES_IN_AFTER = "(VALUES (spec::jsonb -> 'schedule' ->> 'after'))"
 SOCKET = Declaration(
     table=tables.SocketRow,
     network=_BY_FOREIGN_KEY,
@@ -359,7 +360,7 @@ SOCKET = Declaration(
             " DELETE",
         },
         limits={"DELETE": _MAY_CHANGE_RECIPE},
-        checks=begins("queue"),
+        checks=f"({begins('queue')}) AND ({mentions_none(_NAMES_IN_AFTER, socket='')})",
         callers=Callers(rows=f"network || '/' || name = ANY ({SOCKETS})"),
     ),
     renaming=_RENAMED_OBJECT,

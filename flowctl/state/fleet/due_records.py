@@ -48,6 +48,12 @@ class DueRecords(Repository):
         where = Row.socket == name, Row.due_at >= first, Row.due_at <= last
         return self._load(*where, with_payloads=with_payloads)
 
+    @reading
+    def reasons(self, name: QueueName, first: datetime, last: datetime) -> dict[datetime, str]:
+        """Return only the reasons of the same records, by their `due_at`."""
+        where = Row.socket == name, Row.due_at >= first, Row.due_at <= last, Row.reason != ""
+        return dict(select(self.database, [Row.due_at, Row.reason], *where))
+
     def get(
         self, name: QueueName, due_at: datetime, *, with_payloads: bool = False
     ) -> DueRecord | None:

@@ -292,11 +292,12 @@ class Flows(Repository):
 
     @snapshot
     def refuse_needed(self, network: str, together: Collection[str] = ()) -> None:
-        """Raise `Refused` if another network has a plug to this one, or uses it as a processor.
+        """Raise `Refused` if another network needs this one: for a plug, `after`, or a processor.
 
         The networks in `together` are deleted with it, and do not count.
         """
         network_links.refuse_linked(self.database, network, ignored=together)
+        network_links.refuse_followed(self.database, network, together)
         embedded_networks.refuse_used(self.database, network, together)
 
     @writing

@@ -26,13 +26,13 @@ from flowctl.model.addresses import (
     split_socket,
 )
 from flowctl.model.calls.canvas import COMPLETE, START
-from flowctl.model.networks.flow import Plug, PlugSpec, ProcessorSpec, SocketSpec
+from flowctl.model.networks.flow import Plug, PlugSpec, ProcessorSpec, Socket, SocketSpec
 from flowctl.model.networks.naming import leaves_network, links_networks
 from flowctl.model.networks.nodes import CANVASES, ProcessorType
 from flowctl.recipe.changes.diff import Changes
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import exactly, select
-from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow
+from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow, SocketRow
 lazy from flowctl.recipe.load.nodes import check_ends
 lazy from flowctl.recipe.load.wiring import cycles
 lazy from flowctl.recipe.syntax.diagnostics import Notes
@@ -42,6 +42,29 @@ lazy from flowctl.state.networks import flow_queries
 def links(database: Database) -> list[Plug]:
     """Return all plugs between networks, also those in networks that a token does not allow."""
     return flow_queries.plugs(database.unlimited, PlugRow.source == PlugRow.target)
+
+
+def followers(database: Database, prefix: str) -> list[Socket]:
+    """Return the sockets, of all networks, whose `after` has a name with this beginning."""
+    mentions = SocketRow.spec.cast("TEXT").contains(f'"{prefix}')
+    return [
+        socket
+        for socket in flow_queries.sockets(database.unlimited, mentions)
+        if socket.spec.schedule
+        and any(name.startswith(prefix) for name in socket.spec.schedule.after)
+    ]
+
+
+def refuse_followed(database: Database, network: str, ignored: Collection[str] = ()) -> None:
+    """Refuse to remove a network whose periods another one needs, unless that is `ignored`."""
+    for socket in followers(database, address_prefix(network)):
+        if socket.network == network or socket.network in ignored:
+            continue
+        if not select(database, [NetworkRow.name], NetworkRow.name == socket.network):
+            message = f"a task that you cannot see runs after a task of {network}"
+            raise Refused(message, remedy="ask an administrator")
+        message = f"{socket.address} runs after a task of {network}"
+        raise Refused(message, remedy="first remove that task from its `after`")
 
 
 def from_network(database: Database, network: str) -> list[Plug]:

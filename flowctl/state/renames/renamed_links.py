@@ -1,4 +1,4 @@
-"""New names of networks and processors in the plugs and canvases of other networks.
+"""New names of networks and processors in the plugs, canvases and `after` of other networks.
 
 A plug keeps its own name, and with it its queue and the messages in it.
 """
@@ -9,13 +9,13 @@ from msgspec import structs
 
 from flowctl.errors import Refused
 from flowctl.model.addresses import Address, network_in
-from flowctl.model.networks.flow import Plug, Processor
+from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.naming import kept_name, plug_queue
 from flowctl.recipe.load.canvases import called_sockets, rename_sockets
 from flowctl.recipe.syntax.expression import read, write
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import bump_revision, exactly, record, select, update, write_stamp
-from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow
+from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow, SocketRow
 lazy from flowctl.state.networks import flow_queries, network_links
 
 
@@ -25,6 +25,7 @@ def users(database: Database, address: Address) -> list[str]:
     Networks that the user cannot see are left out.
     """
     networks = _networks(_plugs(database, address), _callers(database, address))
+    networks |= {socket.network for socket in network_links.followers(database, address)}
     networks.discard(network_in(address))
     return sorted(name for name in networks if is_visible(database, name))
 
@@ -47,7 +48,12 @@ def rename(database: Database, old: Address, new: Address) -> None:
                 f"a composition that you cannot see calls tasks of {old.rstrip('/.')}"
             )
         _rename_steps(database, processor, old, new)
-    for network in sorted(_networks(plugs, callers)):
+    followers = network_links.followers(database, old)
+    for socket in followers:
+        if not is_visible(database, socket.network):
+            raise _hidden_refusal(f"a task that you cannot see runs after {old.rstrip('/.')}")
+        _rename_after(database, socket, old, new)
+    for network in sorted(_networks(plugs, callers) | {one.network for one in followers}):
         bump_revision(database, network)
 
 
@@ -105,6 +111,16 @@ def _rename_steps(database: Database, processor: Processor, old: str, new: str) 
     where = exactly(ProcessorRow, network=processor.network, name=processor.name)
     update(database, ProcessorRow, where, spec=changed, **write_stamp(database))
     record(database, "processor", processor.name, "updated", "canvas", processor.network)
+
+
+def _rename_after(database: Database, socket: Socket, old: str, new: str) -> None:
+    schedule = socket.spec.schedule
+    assert schedule
+    after = tuple(_address(name, old, new) for name in schedule.after)
+    changed = structs.replace(socket.spec, schedule=structs.replace(schedule, after=after))
+    where = exactly(SocketRow, network=socket.network, name=socket.name)
+    update(database, SocketRow, where, spec=changed, **write_stamp(database))
+    record(database, "socket", socket.name, "updated", "after", socket.network)
 
 
 def _address(name: str, old: str, new: str) -> str:

@@ -265,6 +265,8 @@ def _look(view: str, rest: str) -> Meaning:
         return Look(view, "", "")
     if view == "trace" and not _is_object(rest):
         return Look(view, "run", rest)
+    if view == "periods" and not _is_object(rest):
+        return Shell((view, *_split(rest))) if " " in rest else Look(view, "schedule", rest)
     kind, slash, name = rest.replace(" ", "/", 1).partition("/")
     if not slash:
         raise InvalidInput(f"{view} needs a kind and a name", remedy=f"{view} KIND/NAME")

@@ -26,6 +26,7 @@ INTO = {
     "agent": "workers",
     "processor": "workers",
     "run": "trace",
+    "schedule": "periods",
 }
 """The view that Enter opens, by kind; `describe` for any other."""
 _KEPT = 4

@@ -129,6 +129,9 @@ _HINTED = {
 Actions that delete or stop something have none, except the cancellation of a run.
 """
 _HINTED_IF_FIRST = {
+    "periods.open": "open the run",
+    "periods.mark": "mark",
+    "periods.again": "run again",
     "trace.right": "unfold",
     "trace.slowest": "slowest",
     "list.next-fault": "next problem",

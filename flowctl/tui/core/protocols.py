@@ -178,6 +178,11 @@ class ChangeRunner(Protocol):
     ) -> None:
         """Run an action on some targets, after a confirmation if it needs one."""
 
+    def carry_out(
+        self, act: Callable[[Control], str], command: str, *, is_atomic: bool = False
+    ) -> None:
+        """Run a function in a thread and report its result."""
+
     def reversal_refusal(self, verb: str) -> str:
         """Return why no undo or redo is possible now; empty if it is."""
 

@@ -21,6 +21,7 @@ from flowctl.tui.views.details import CommandOutput, Describe
 from flowctl.tui.views.events import Events, History
 from flowctl.tui.views.lists import Listing
 from flowctl.tui.views.logs import Logs
+from flowctl.tui.views.periods import Periods
 from flowctl.tui.views.queued import Messages
 from flowctl.tui.views.run_list import Runs
 from flowctl.tui.views.source import SourceView
@@ -139,6 +140,9 @@ VIEWS = (
         ViewTab(
             "peek", Messages, "Messages in a queue, oldest first; none is removed", About.ALWAYS
         )
+    ),
+    view_of(
+        ViewTab("periods", Periods, "The grid of a schedule: periods and their steps", About.ALWAYS)
     ),
     view_of(ViewTab("past", Past, "Graph of a network at a past moment", About.ALWAYS)),
     view_of(

@@ -11,7 +11,7 @@ from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.tui.core.actions import Effect, change, command
 from flowctl.tui.core.targets import Target
-lazy from flowctl.services.calls import backfills, schedules
+lazy from flowctl.services.calls import backfills, rebuilds, schedules
 
 
 def _pause_schedule(control: Control, target: Target, _argument: str) -> str:
@@ -69,8 +69,9 @@ def _split_range(argument: str) -> tuple[str, str]:
 
 def _run_backfill(control: Control, target: Target, argument: str) -> str:
     planned = backfills.plan(control, target.address, *_split_range(argument))
-    backfills.submit(control, planned)
-    return planned.sentence
+    rebuild = rebuilds.prepare(control, planned)
+    rebuilds.submit(control, rebuild)
+    return "; ".join([planned.sentence, *rebuild.details])
 
 
 def _backfill_arguments(target: Target, argument: str) -> list[str]:

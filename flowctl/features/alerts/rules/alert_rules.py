@@ -72,6 +72,7 @@ DEFAULTS = (
     Rule(name="host-unhealthy", kind="agent", metric="unhealthy", above=0, hold=10),
     Rule(name="schedule-missed", kind="schedule", metric="late", above=60),
     Rule(name="schedule-skipped", kind="schedule", metric="skipped", above=0, quiet=0),
+    Rule(name="period-late", kind="period", metric="overdue", above=0, quiet=0),
     Rule(name="broker-blocked", kind="broker", metric="blocked", above=0, severity="critical"),
     Rule(
         name="database-down",

@@ -23,7 +23,7 @@ from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control, open_control
 from flowctl.services.object_names import refuse_unknown
 lazy from flowctl.features.monitoring.rules import server_findings
-lazy from flowctl.features.monitoring.services import doctor, status
+lazy from flowctl.features.monitoring.services import doctor, status, why_period
 lazy from flowctl.services.cluster import reserved
 
 status_app = command_app()
@@ -115,7 +115,7 @@ def _count(number: int | None) -> str:
     return "?" if number is None else f"{number:,}"
 
 
-@why_app.command(name="why", epilog="flowctl why price")
+@why_app.command(name="why", epilog="flowctl why price\nflowctl why daily 2026-12-29")
 def why(
     ctx: typer.Context,
     name: Annotated[
@@ -126,15 +126,28 @@ def why(
             autocompletion=complete_task_or_processor,
         ),
     ],
+    period: Annotated[
+        str,
+        typer.Argument(
+            metavar="[PERIOD]",
+            help="Explain this period or day of its schedule, such as 2026-12-29.",
+        ),
+    ] = "",
 ) -> None:
-    """Explain the state of a task or processor, the most likely cause first."""
+    """Explain the state of a task, a processor or a period, the most likely cause first."""
     session = session_of(ctx)
     with session.control() as control:
-        processor, causes = find_why(control, name.removeprefix("processor/").removeprefix("proc/"))
-        if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        if period:
+            heading, causes = why_period.explain(control, name, period)
+        else:
+            address = name.removeprefix("processor/").removeprefix("proc/")
+            processor, causes = find_why(control, address)
+            heading = f"{processor.name} is {processor.status}"
             if name.rpartition("/")[2] != processor.name:
-                emit(f"{harmless(name)} runs in the processor {processor.name}\n")
-            emit(f"{processor.name} is {processor.status}\n")
+                heading = f"{name} runs in the processor {processor.name}\n{heading}"
+
+        if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+            emit(f"{harmless(heading)}\n")
             for cause in causes:
                 remedy = f"\n    try: {cause.remedy}" if cause.remedy else ""
                 emit(f"  - {_indent(harmless(cause.text + cause.details))}{remedy}\n")

@@ -23,6 +23,7 @@ from flowctl.features.alerts.rules.alerts import (
 from flowctl.features.alerts.rules.reminders import Reminders
 from flowctl.features.monitoring.jobs.event_adaptors import Adaptors
 from flowctl.features.monitoring.jobs.failed_runs import FailedRunMeter
+from flowctl.features.monitoring.jobs.late_periods import LatePeriodMeter
 from flowctl.features.monitoring.jobs.server_members import MemberMeter
 from flowctl.features.monitoring.jobs.skipped_times import SkipMeter
 from flowctl.features.monitoring.jobs.stalls import StallMeter
@@ -93,6 +94,7 @@ class AlertMonitor:
 
         self._stalls = StallMeter(control)
         self._failed_runs = FailedRunMeter(control)
+        self._late_periods = LatePeriodMeter(control)
         self._failures = task_failures.FailureMeter()
         self._members = MemberMeter(control)
         self._stranded = StrandedMeter(control)
@@ -118,6 +120,7 @@ class AlertMonitor:
             **troubles,
             **extension_readings(report, snapshot.fleet.agents),
             **self._skips.read(now),
+            **self._late_periods.read(snapshot.model, active.values(), now),
             **task_readings(tasks, active.values()),
             **backup_readings(self._control.store.backups.records(), now),
             **self._members.read(snapshot.fleet.agents, is_blocked=bool(snapshot.blocked)),

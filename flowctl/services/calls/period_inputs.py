@@ -1,0 +1,207 @@
+"""What a period needs by `after`: the records of other periods, and their results as its input."""
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime
+
+from msgspec import Struct
+
+from flowctl.base.text.formatting import first_of
+from flowctl.errors import Refused
+from flowctl.model.addresses import QueueName
+from flowctl.model.calls.bound_inputs import named_arguments
+from flowctl.model.calls.canvas import BOUND
+from flowctl.model.calls.inputs import as_json
+from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.values import JSON, Value, check_size
+from flowctl.model.cluster.due_records import DueOutcome, DueRecord, UpstreamRun
+from flowctl.model.cluster.period_states import rebuilt_since
+from flowctl.model.networks.flow import Socket
+from flowctl.model.networks.period_graph import PeriodGraph, task_name
+from flowctl.model.networks.period_needs import needs_several, overlapping
+from flowctl.model.networks.periods import Period
+from flowctl.model.networks.schedule import Schedule
+from flowctl.planning import periods
+from flowctl.planning.schedule import zone_of
+from flowctl.services.control import Control
+
+
+class Needs(Struct, frozen=True):
+    """The records that one period needs; a period without a record is `missing`."""
+
+    task: QueueName
+    by_task: list[list[DueRecord]]
+    """In the order of `after`."""
+    unknown: list[str]
+    """The names in `after` that mean no task."""
+
+    @property
+    def records(self) -> list[DueRecord]:
+        """All of them."""
+        return [record for records in self.by_task for record in records]
+
+    @property
+    def are_good(self) -> bool:
+        """Whether the period can start."""
+        return not self.unknown and all(one.outcome is DueOutcome.GOOD for one in self.records)
+
+    @property
+    def runs(self) -> tuple[UpstreamRun, ...]:
+        """The runs of the good ones."""
+        return tuple(
+            UpstreamRun(socket=one.socket, due_at=one.due_at, run_id=one.run_id)
+            for one in self.records
+            if one.outcome is DueOutcome.GOOD
+        )
+
+    def renew(self, record: DueRecord) -> bool:
+        """Return whether all are good, and one has run since the run of a record."""
+        return self.are_good and bool(rebuilt_since(record, self.records))
+
+    @property
+    def reason(self) -> str:
+        """What the period waits for; empty if nothing."""
+        if self.unknown:
+            return f"waits for {first_of(self.unknown)}, which is no task with a period"
+        lacking = [
+            f"{task_name(one.socket, self.task)} {one.period} ({one.outcome})"
+            for one in self.records
+            if one.outcome is not DueOutcome.GOOD
+        ]
+        return f"waits for {first_of(lacking)}" if lacking else ""
+
+
+def read_graph(control: Control) -> PeriodGraph:
+    """Return the graph of the networks that the user may see."""
+    return PeriodGraph.of_sockets(control.store.flows.sockets())
+
+
+def related(period: Period, other: Schedule) -> list[Period]:
+    """Return the periods of another schedule that overlap a period.
+
+    Those that its `cron` leaves out are omitted, unless it leaves out all.
+
+    Raises:
+        InvalidInput: this host does not know the time zone.
+    """
+    assert other.period
+    found = overlapping(period, other.period, zone_of(other))
+    if other.cron and found[1:]:
+        return list(periods.periods_between(other, found[0].start, found[-1].start)) or found
+    return found
+
+
+def records_of(
+    control: Control, task: QueueName, selected: Sequence[Period], *, with_payloads: bool = False
+) -> list[DueRecord]:
+    """Return the record of each of some ascending periods."""
+    if not selected:
+        return []
+    between = control.store.due_records.between
+    stored = between(task, selected[0].key, selected[-1].key, with_payloads=with_payloads)
+    by_key = {record.due_at: record for record in stored}
+    return [
+        by_key.get(period.key) or missing(task, period.key, period.label) for period in selected
+    ]
+
+
+def missing(task: QueueName, key: datetime, label: str) -> DueRecord:
+    """Return what stands for the record of a period that has none."""
+    return DueRecord(socket=task, due_at=key, period=label, outcome=DueOutcome.MISSING)
+
+
+def read(
+    control: Control, graph: PeriodGraph, task: QueueName, period: Period, *, results: bool = False
+) -> Needs:
+    """Return what a period needs; the records have their `results` on request."""
+    by_task = [
+        records_of(control, other, related(period, graph.schedules[other]), with_payloads=results)
+        for other in graph.upstream[task]
+        if other
+    ]
+    return Needs(task, by_task, graph.unknown(task))
+
+
+def outdated(control: Control, socket: Socket, records: Iterable[DueRecord]) -> set[datetime]:
+    """Return the keys of the good records of a task that a further run would renew."""
+    graph = read_graph(control)
+    schedule = graph.schedules[socket.queue]
+
+    def can_renew(record: DueRecord) -> bool:
+        period = periods.period_of(schedule, record.due_at)
+        return period is not None and read(control, graph, socket.queue, period).renew(record)
+
+    return {one.due_at for one in records if one.outcome is DueOutcome.GOOD and can_renew(one)}
+
+
+def input_of(graph: PeriodGraph, socket: Socket, period: Period, needs: Needs) -> Value:
+    """Return the period, followed by an argument with the results of each task in `after`.
+
+    A function gets as many as it has parameters. A program gets `period` and `results`.
+
+    Raises:
+        Refused: a result is not stored.
+        TooLarge: they do not fit into a message.
+    """
+    parameters = socket.parameters
+    taken = needs.by_task[: len(parameters) - 1] if parameters else needs.by_task
+
+    results = []
+    for records in taken:
+        bodies = [_result_of(record, socket.queue) for record in records]
+        size = graph.schedules[records[0].socket].period
+        assert size
+        is_list = needs_several(period.size, size)
+        results.append(b"[%b]" % b",".join(bodies) if is_list else bodies[0])
+
+    first = periods.value_of(period).body
+    if socket.task and not parameters:
+        value = Value(b'{"period":%b,"results":[%b]}' % (first, b",".join(results)))
+    else:
+        value = Value(b'{"args":[%b]}' % b",".join([first, *results]), BOUND)
+    check_size(value)
+    return value
+
+
+def with_results(control: Control, socket: Socket, payload: Payload) -> Payload:
+    """Add the results of `after` to a send that has only the period.
+
+    Raises:
+        Refused: a period that it needs is not good.
+    """
+    if payload.content_type != JSON or payload.argument:
+        return payload
+    period = periods.period_in(socket, payload, control.clock.now())
+    if payload.body != periods.value_of(period).body:
+        return payload
+
+    graph = read_graph(control)
+    needs = read(control, graph, socket.queue, period, results=True)
+    if not needs.are_good:
+        raise Refused(
+            f"nothing was sent: {socket.name} {period.label} {needs.reason}",
+            remedy="run those periods first; it then starts automatically",
+        )
+    value = input_of(graph, socket, period, needs)
+    if value.content_type == BOUND and socket.task:
+        value = named_arguments(value, socket.task.arguments)
+    return Payload(value.body, value.content_type)
+
+
+def used_by_send(control: Control, socket: Socket, period: Period) -> tuple[UpstreamRun, ...]:
+    """Return the runs that count as the inputs of a period which a user has sent."""
+    if not (socket.spec.schedule and socket.spec.schedule.after):
+        return ()
+    graph = read_graph(control)
+    return (
+        read(control, graph, socket.queue, period).runs if socket.queue in graph.schedules else ()
+    )
+
+
+def _result_of(record: DueRecord, receiver: QueueName) -> bytes:
+    if record.result is None:
+        name = task_name(record.socket, receiver)
+        raise Refused(
+            f"the result of {name} {record.period} is not stored",
+            remedy=f"give {name} `track: all`, and run that period again",
+        )
+    return as_json(record.result)
