@@ -1,0 +1,102 @@
+"""A pipeline of 90 days on real daemons: a backfill that is paused and killed, then a repair."""
+
+import subprocess
+import sys
+from datetime import UTC, datetime, timedelta
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from tests.support.cluster import TIMEOUT, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.nightly import ZONE, Pipeline, day, once
+from tests.support.pages import ROOT
+
+RANGE = ("--from", str(day(0)), "--to", str(day(89)))
+SPOILED = ("--from", str(day(16)), "--to", str(day(25)))
+"""Ten days in two weeks, around a change of the clock."""
+
+
+def test_ninety_days_run_once_and_ten_are_repaired_after_the_retention(
+    request, tmp_path, monkeypatch
+) -> None:
+    cluster = start_cluster(request)
+    files = Pipeline(tmp_path)
+    monkeypatch.chdir(files.project)
+    cluster.flowctl("apply", "night_sales:app", "--wait")
+    cluster.flowctl("apply", "night_forecast:app", "--wait")
+
+    def backfill(*options: str) -> dict:
+        return cluster.json("schedule", "backfill", "sales/daily", *options)
+
+    def days() -> int:
+        return files.ran("daily").total()
+
+    backfill(*RANGE, "--at-once", "1")
+    until(lambda: days() >= 5, "five days")
+    backfill("--pause")
+    until(lambda: not any(one["open"] for one in backfill()["backfills"]), "the end of open runs")
+    paused_at = days()
+
+    # Tonight comes while the resumed backfill is under way.
+    due = (datetime.now(ZoneInfo(ZONE)) + timedelta(seconds=3)).replace(microsecond=0)
+    yesterday = str(due.date() - timedelta(days=1))
+    cluster.flowctl("schedule", "set", "sales/daily", f"{due.second} {due.minute} {due.hour} * * *")
+    until(lambda: datetime.now(UTC) > due - timedelta(seconds=1), "a second before the due time")
+    assert days() == paused_at
+    backfill("--resume")
+    until(lambda: yesterday in files.ran("daily"), "tonight's run")
+    assert datetime.now(UTC) - due < timedelta(seconds=3)
+    assert days() < 90
+
+    cluster.daemons["s1"].kill()
+    backfill("--resume", "--at-once", "8")
+    until(lambda: not backfill()["backfills"], "the end of the backfill")
+    for task in ("daily", "clean-a", "clean-b", "publish", "train"):
+        assert files.ran(task) == {**once(*range(90)), yesterday: 1}, task
+    assert files.ran("weekly") == once(*range(0, 84, 7))
+
+    files.clear()
+    backfill("--from", str(day(3)), "--to", str(day(3)), "--again", "--from-step", "publish", "-y")
+    until(lambda: not backfill()["backfills"], "the end of the repeated step")
+    assert [files.ran(task) for task in ("clean-a", "publish", "weekly")] == [{}, once(3), once(0)]
+
+    cluster.flowctl("gc", "--keep", "calls=1s", "-y")
+    until(lambda: cluster.flowctl("gc", "-y") is not None and not _calls(cluster), "the retention")
+    cluster.flowctl("gc", "--keep", "calls=", "-y")
+    files.clear()
+    (files.folder / "fixed").touch()
+
+    refused = cluster.invoke("schedule", "backfill", "sales/daily", *SPOILED, "--again")
+    assert "then weekly, 2 weeks (2025-02-17, 2025-02-24), with sales@" in refused.stderr
+    assert backfill()["backfills"] == []
+    backfill(*SPOILED, "--again", "-y")
+    until(lambda: not backfill()["backfills"], "the end of the repair")
+
+    assert files.ran("publish") == files.ran("train") == once(*range(16, 26))
+    assert files.ran("weekly") == once(14, 21)
+    assert [files.report(day(number)) for number in (7, 14, 21, 28)] == [14, 104, 104, 14]
+
+    grid = cluster.json("periods", "sales/daily", *RANGE)
+    assert [item["state"] for item in grid["items"]] == ["good"] * 90
+    for width in (80, 200):
+        drawn = cluster.invoke(
+            "periods", "sales/daily", *RANGE, env=cluster.env | {"COLUMNS": str(width)}
+        ).stdout
+        assert max(map(len, drawn.splitlines())) <= width
+        assert sum(row.count("✓") for row in drawn.splitlines() if row.startswith("daily")) == 90
+
+
+def _calls(cluster) -> list:
+    return cluster.json("ls", "calls")["items"]
+
+
+@pytest.mark.slow("long")
+def test_the_tests_of_the_example_pass() -> None:
+    plugins = ("-p", "flowctl.pytest_plugin", "-p", "no:cacheprovider")
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "--disable-plugin-autoload", *plugins],
+        cwd=ROOT / "recipes" / "daily", text=True, capture_output=True, timeout=2 * TIMEOUT, check=False,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "3 passed" in done.stdout
