@@ -17,16 +17,6 @@ from typing import Any, NoReturn
 import pytest
 
 import flowctl
-from flowctl.base.config import cluster_use
-from flowctl.portable.tasks import sending
-
-_MARKER = "flowctl_cluster"
-_ORDERS = "--flowctl-orders"
-_FLOW: pytest.StashKey[flowctl.LocalFlow] = pytest.StashKey()
-_refused_in_threads: list[str] = []
-"""Messages about sends of the running test whose exception does not reach pytest."""
-_UNMARKED: pytest.StashKey[set[str]] = pytest.StashKey()
-"""The IDs of the tests in which a `Flow` used a cluster, although they lack the marker."""
 
 
 class _OwnModules:
@@ -44,6 +34,17 @@ class _OwnModules:
 
 
 sys.meta_path.insert(0, _OwnModules)
+
+from flowctl.base.config import cluster_use  # noqa: E402 - after the finder
+from flowctl.portable.tasks import sending  # noqa: E402
+
+_MARKER = "flowctl_cluster"
+_ORDERS = "--flowctl-orders"
+_FLOW: pytest.StashKey[flowctl.LocalFlow] = pytest.StashKey()
+_refused_in_threads: list[str] = []
+"""Messages about sends of the running test whose exception does not reach pytest."""
+_UNMARKED: pytest.StashKey[set[str]] = pytest.StashKey()
+"""The IDs of the tests in which a `Flow` used a cluster, although they lack the marker."""
 
 
 def _refuse(message: str) -> NoReturn:
