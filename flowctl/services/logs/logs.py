@@ -43,6 +43,7 @@ _FOLLOWED_CALLS = 500
 """The same for each look while following."""
 _MOST_UNTAGGED = 2000
 _ID = re.compile("[0-9a-f]{32}")
+_SPECIAL = frozenset(r"\.^$*+?{}[]|()")
 _LONG = timedelta(days=1)
 """The maximum duration of calls whose output is found by their end time."""
 _PAUSE = 0.5
@@ -133,7 +134,8 @@ def read(
     names = log_filter.names
     logs = [file for file in files(folder, log_filter) if _may_mention(source_of(file), names)]
     pattern = matcher(log_filter).pattern
-    needs_all = not (limit or log_filter.since)
+    # A word is seldom among the newest lines often enough, and the search for it is quick.
+    needs_all = not log_filter.since and (not limit or bool(_word_of(pattern)))
     tails = {file: _whole(file, pattern) if needs_all else _tail(file, pattern) for file in logs}
     printed, unread_before = _calls_with_output(control, log_filter, MOST_CALLS)
 
@@ -373,7 +375,11 @@ def parse(
     seen_calls = set()
     skipped: _Printed | None = None
 
-    for raw in hide_links(text, "***").splitlines():  # logs that 0.5.0 wrote have them
+    raw_lines = hide_links(text, "***").splitlines()  # logs that 0.5.0 wrote have them
+    if word := _word_of(pattern):
+        raw_lines = _may_contain(word, raw_lines)
+
+    for raw in raw_lines:
         record = _read_line(raw)
         if isinstance(record, _Printed):
             level = record.level
@@ -399,6 +405,33 @@ def parse(
         ]
 
     return lines
+
+
+def _word_of(pattern: re.Pattern[str] | None) -> str:
+    """Return the only text that a pattern matches; empty if it has special characters."""
+    return pattern.pattern if pattern and _SPECIAL.isdisjoint(pattern.pattern) else ""
+
+
+def _may_contain(word: str, raw_lines: list[str]) -> list[str]:
+    """Return the lines of a log without most of those that calls printed without a word.
+
+    The first and the last of successive lines of a call stay, for the time of the lines after them.
+    """
+    kept = []
+    ending = "\n"  # the fields of the call in the previous line; no line ends so
+    last = ""
+
+    for raw in raw_lines:
+        if raw.endswith(ending) and word not in raw and "\\" not in raw:
+            last = raw
+            continue
+
+        kept += (last, raw) if last else (raw,)
+        last = ""
+        _, start, fields = raw.rpartition('", "call": "')
+        ending = start + fields if start and '"stream": "' in fields else "\n"
+
+    return kept
 
 
 def _read_line(raw: str) -> _Printed | dict[str, object] | None:

@@ -85,12 +85,13 @@ def test_a_long_call_is_found_by_the_time_of_its_end(control: Control) -> None:
     assert logs.read(control, logs.Filter(since=NOW + timedelta(milliseconds=1))).rows == []
 
 
-def test_a_search_keeps_the_time_of_stray_lines_and_reads_unusual_records(control: Control) -> None:
+@pytest.mark.parametrize("grep", ["^found", "found"])
+def test_a_search_finds_stray_and_unusual_lines(control: Control, grep: str) -> None:
     later = NOW + timedelta(seconds=1)
     coloured = output_line("fo\x1b[1mund", later)
     half = output_line("found \ud83d", later)
     write(control, output_line("a") + output_line("b", later) + "found stray\n" + coloured + half)
 
-    lines = logs.read(control, logs.Filter(grep="^found")).rows
+    lines = logs.read(control, logs.Filter(grep=grep)).rows
     assert [line.text for line in lines] == ["found stray", "found", "found \ud83d"]
     assert {line.at for line in lines} == {later}
