@@ -23,7 +23,7 @@ from agentd.worker.call.streams import Stream
 from agentd.worker.command_mailbox import CommandMailbox
 from agentd.worker.commit.commits import CommitterCallbacks, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.committer import Committer
-from agentd.worker.commit.long_calls import CallToNote, LongCalls
+from agentd.worker.commit.long_calls import CallToNote, LongCalls, time_of_notes
 from agentd.worker.commit.requests import CallRequest
 from agentd.worker.commit.work_queue import Lingering
 from agentd.worker.environment_watch import EnvironmentWatch
@@ -609,8 +609,7 @@ class Worker:
         waiting = self._admission.waiting
         linger = self._executors.linger(commits, waiting) if self._prefetch.may_linger else 0.0
 
-        now = self._clock.monotonic()
-        long = self._new_long_calls(now) if now >= self._long_calls.notes_from else ()
+        long = self._new_long_calls(self._clock.monotonic())
         self._committer.commit(commits, self._lingering.seconds(commits, linger), long)
 
     def _on_yielded(self, call: ActiveCall) -> None:
@@ -720,6 +719,10 @@ class Worker:
             self._committer.record_running(begun, claims, emitted)
 
     def _new_long_calls(self, now: float) -> list[CallToNote]:
+        now = time_of_notes(now, len(self._in_flight))
+        if now < self._long_calls.notes_from:
+            return []
+
         has_peers = self._assignment is not None and self._assignment.workers > 1
         shared = self._in_flight.values() if has_peers else ()
         return self._long_calls.notes(self._executors.recorded_calls(), now, shared)

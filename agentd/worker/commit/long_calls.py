@@ -29,6 +29,8 @@ from flowctl.model.networks.flow import Track
 CLAIMED_AFTER = current().claim_after
 """Seconds; well below the acknowledgement timeout of a broker (30 minutes by default)."""
 SHOWN_AFTER = min(1.0, CLAIMED_AFTER)
+_BUSY_DELAY = 0.2
+"""Further seconds in a worker with several calls: those that began together often end together."""
 WAITS_FOR_COMMIT = 0.3
 """Seconds for which the note of a long call waits for a commit that happens anyway."""
 _SCHEDULER_SHOWN_AFTER = min(30.0, CLAIMED_AFTER)
@@ -43,6 +45,15 @@ class CallToNote(NamedTuple):
     id: CallId
     record: Call | None = None
     given: StoredInput | None = None
+
+
+def time_of_notes(now: float, calls: int) -> float:
+    """Return the time by which a worker with so many calls judges their age.
+
+    >>> [time_of_notes(10.0, calls) for calls in (1, 2)]
+    [10.0, 9.8]
+    """
+    return now - _BUSY_DELAY if calls > 1 else now
 
 
 def _running_input(call: ActiveCall) -> StoredInput | None:
@@ -75,7 +86,7 @@ class LongCalls:
         """Return when a worker with so many calls must write its `notes` without a commit."""
         if not calls:
             return inf
-        return self.notes_from + (WAITS_FOR_COMMIT if calls > 1 else 0.0)
+        return self.notes_from + (_BUSY_DELAY + WAITS_FOR_COMMIT if calls > 1 else 0.0)
 
     def notes(
         self, running: Iterable[ActiveCall], now: float, shared: Iterable[ActiveCall] = ()

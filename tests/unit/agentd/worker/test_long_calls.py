@@ -9,7 +9,6 @@ from agentd.worker.commit.duplicates import UNSEEN
 from agentd.worker.commit.long_calls import (
     CLAIMED_AFTER,
     SHOWN_AFTER,
-    WAITS_FOR_COMMIT,
     CallToNote,
     LongCalls,
 )
@@ -27,7 +26,7 @@ def test_short_calls_are_recorded_only_at_their_end() -> None:
     assert long_calls.notes_from == 100.0 + SHOWN_AFTER
 
     due = [long_calls.notes_due(calls) for calls in range(3)]
-    assert due == [inf, 101.0, 101.0 + WAITS_FOR_COMMIT]
+    assert due == [inf, 101.0, 101.5]
     assert due[-1] - 100.0 <= UNSEEN / 2
 
 
