@@ -32,8 +32,6 @@ _QUIET_INTERVAL = 30.0
 """Seconds between samples while the reports of an executor should be complete."""
 _LONG_INTERVAL = 2.0
 """Seconds after which a running call is sampled, and between its samples."""
-_PROGRAMS_EXPECTED = 60.0
-"""Seconds after the sign of a program for which the calls of an executor may start others."""
 _CPU_SHARE = 0.005
 """Share of one core that the samples of an executor may use."""
 _REPORT_DELAY = 1.0
@@ -102,7 +100,6 @@ class UsageMeter:
         self._sampled_at = self._rested_at = now
         self._has_sign = False
         """Whether the executor has reported a program since the last sample."""
-        self._programs_until = now
         self._unassigned: deque[_Sample] = deque()
         self._is_divided = False
         """Whether memory was divided among several tasks by their time."""
@@ -157,8 +154,11 @@ class UsageMeter:
 
     def _is_due(self, now: float, age: float) -> bool:
         """Return whether a sample is due while the oldest call has run for `age` seconds."""
-        may_grow_unseen = now < self._programs_until or self._memory.is_near_limit
-        if self._programs or self._has_sign or (age >= _LONG and may_grow_unseen):
+        if self._programs or self._has_sign:
+            return True
+
+        # After the end of a program, its peak cannot be told from that of the executor.
+        if age >= _LONG and (self._memory.is_near_limit or procfs.children(self._pid)):
             return True
 
         # An executor with many calls reports neither its programs nor the threads of its tasks.
@@ -194,8 +194,6 @@ class UsageMeter:
         began = time.thread_time()
         programs = descendant_usage(self._pid, now) if self._pid else {}
         has_programs = bool(programs or self._programs)
-        if programs or self._has_sign:
-            self._programs_until = now + _PROGRAMS_EXPECTED
         self._has_sign = False
 
         has_older_programs = not self._programs.keys().isdisjoint(programs)
