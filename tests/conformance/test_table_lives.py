@@ -58,6 +58,8 @@ APPLIED = {"network", "processor", "socket", "plug", "call", "result"}
 VALUES: dict[str, Any] = {
     "canvas.failed": True,
     "canvas_node.path": "0",
+    "fire.alert_until": None,
+    "fire.period": "",  # the records of periods never expire
     "fire.schedule_id": None,
     "fire.waiting_since": None,
     "journal.shift": "null",

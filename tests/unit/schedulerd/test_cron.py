@@ -247,7 +247,8 @@ def test_scheduler_sleeps_until_the_next_due_time(clock, declare, cron):
     clock.pass_(1)
     assert cron.rest(clock.now()) == SHORTEST
     cron.fire(clock.now())
-    assert cron.rest(clock.now()) == 2.5
+    assert cron.seconds_to_due_time(clock.now()) == 2.5
+    assert SHORTEST < cron.rest(clock.now()) < 1  # it watches the open run
 
 
 @pytest.mark.usefixtures("queue")
