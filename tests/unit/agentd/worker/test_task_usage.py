@@ -279,5 +279,6 @@ def test_ordinary_calls_are_not_sampled_but_a_program_that_one_leaves_is_found(
     stand.run("compute")
     assert samples == []
 
-    stand.run("leave_program")
+    stand.start("leave_program")
+    stand.turn_until(lambda: len(stand.ended) == 3)  # without the samples of ticks
     assert stand.usage("leave_program").memory >= 70 * MIB
