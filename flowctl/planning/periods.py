@@ -149,7 +149,7 @@ def _first_argument(socket: Socket, value: Value) -> object:
         return given
     if value.content_type == BOUND and given.get("args"):
         return given["args"][0]
-    if socket.task and not socket.task.arguments and "period" in given:
+    if not socket.parameters and "period" in given:
         return given["period"]  # a program with `after`
     if socket.task and socket.task.arguments:
         return given.get(socket.task.arguments[0].name)

@@ -186,7 +186,7 @@ class Dependents:
         known = self._sockets[task]
         socket = self._control.store.flows.socket(known.name, known.network)
         try:
-            value = period_inputs.input_of(self._graph, socket, period, needs)
+            value = period_inputs.input_of(self._control, self._graph, socket, period, needs)
         except (Refused, TooLarge) as error:
             reason = f"{error.message}; {error.remedy}"
             return replace(unsent, outcome=DueOutcome.FAILED, reason=reason, ended_at=now), []

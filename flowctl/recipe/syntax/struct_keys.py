@@ -77,7 +77,7 @@ def _kind_of(field: DeclaredField) -> Kind:
     formats: list[Plain] = [getattr(scalars, name) for name in names]
 
     if get_origin(field.type) is tuple:
-        return formats[0] if formats[0] is scalars.TASKS else ListOf(*formats)
+        return scalars.TASKS if names == ["TASKS"] else ListOf(*formats)
     if get_origin(field.type) is dict:
         values = _kind_of_values(field, formats)
         return MapOf(formats[0], values)

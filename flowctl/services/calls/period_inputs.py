@@ -15,7 +15,7 @@ from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import JSON, Value, check_size
 from flowctl.model.cluster.due_records import DueOutcome, DueRecord, UpstreamRun
 from flowctl.model.cluster.period_states import rebuilt_since
-from flowctl.model.networks.flow import Socket
+from flowctl.model.networks.flow import Socket, SourceKind
 from flowctl.model.networks.period_graph import PeriodGraph, task_name
 from flowctl.model.networks.period_needs import needs_several, overlapping
 from flowctl.model.networks.periods import Period
@@ -133,7 +133,9 @@ def outdated(control: Control, socket: Socket, records: Iterable[DueRecord]) -> 
     return {one.due_at for one in records if one.outcome is DueOutcome.GOOD and can_renew(one)}
 
 
-def input_of(graph: PeriodGraph, socket: Socket, period: Period, needs: Needs) -> Value:
+def input_of(
+    control: Control, graph: PeriodGraph, socket: Socket, period: Period, needs: Needs
+) -> Value:
     """Return the period, followed by an argument with the results of each task in `after`.
 
     A function gets as many as it has parameters. A program gets `period` and `results`.
@@ -154,7 +156,8 @@ def input_of(graph: PeriodGraph, socket: Socket, period: Period, needs: Needs) -
         results.append(b"[%b]" % b",".join(bodies) if is_list else bodies[0])
 
     first = periods.value_of(period).body
-    if socket.task and not parameters:
+    processor = control.store.flows.processor(socket.processor, socket.network)
+    if processor.spec.source.kind is SourceKind.COMMAND:
         value = Value(b'{"period":%b,"results":[%b]}' % (first, b",".join(results)))
     else:
         value = Value(b'{"args":[%b]}' % b",".join([first, *results]), BOUND)
@@ -181,7 +184,7 @@ def with_results(control: Control, socket: Socket, payload: Payload) -> Payload:
             f"nothing was sent: {socket.name} {period.label} {needs.reason}",
             remedy="run those periods first; it then starts automatically",
         )
-    value = input_of(graph, socket, period, needs)
+    value = input_of(control, graph, socket, period, needs)
     if value.content_type == BOUND and socket.task:
         value = named_arguments(value, socket.task.arguments)
     return Payload(value.body, value.content_type)

@@ -99,10 +99,11 @@ def _call_of(control: Control, socket: Socket, period: Period) -> CallId:
         if is_running or (record.outcome is DueOutcome.GOOD and calls.find([record.run_id])):
             return CallId(record.run_id)
         if record.outcome in (DueOutcome.GOOD, DueOutcome.UNKNOWN):
-            ends = f"--from {period.label} --to {period.label}"
+            label = period.label
             raise Refused(
                 f"nothing was sent: {_describe(socket, record)}, and its calls are deleted",
-                remedy=f"flowctl schedule backfill {socket.address} {ends} --again",
+                remedy=f"flowctl schedule backfill {socket.address} "
+                f"--from {label} --to {label} --again",
             )
 
     # Senders that see the same record choose the same ID.

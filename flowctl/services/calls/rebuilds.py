@@ -195,9 +195,8 @@ def _affected(
     now = control.clock.now()
     touched = {
         one.key: one
-        for other in graph.upstream[task]
-        if other in planned
-        for period in planned[other]
+        for other in filter(None, graph.upstream[task])
+        for period in planned.get(other, ())
         for one in period_inputs.related(period, schedule)
     }
     if not touched:

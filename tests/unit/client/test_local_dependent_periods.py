@@ -210,3 +210,25 @@ def test_why_names_the_reason_after_a_deadline_and_refuses_the_future(night) -> 
     ]
     with pytest.raises(InvalidInput, match="future"):
         why_period.explain(night.control, "sales/daily", "2031-01-01")
+
+
+def test_a_recipe_passes_the_results_to_a_function_and_to_a_program(tmp_path) -> None:
+    (recipe := tmp_path / "sales.yaml").write_text("""
+network: sales
+processors:
+  report:
+    source: {code: "def daily(day): return int(day[-2:])\\ndef weekly(monday, days): return days"}
+    sockets:
+      daily: {period: day, ready_by: 07:00}
+      weekly: {period: week, after: daily}
+  program:
+    source: {command: [cat]}
+    sockets: {echo: {period: week, after: [report.daily, weekly]}}
+""")
+    with LocalFlow() as local:
+        local.load(recipe)
+        local.backfill("report.daily", "2025-12-01", "2025-12-07")
+
+        days = [1, 2, 3, 4, 5, 6, 7]
+        assert local.results("report.weekly") == [days]
+        assert local.results("program.echo") == [{"period": "2025-12-01", "results": [days, days]}]
