@@ -41,6 +41,7 @@ VALUES = {
     "schedule.catchup": "once",
     "schedule.overlap": "allow",
     "processor.spec": '{{"description": "{0}"}}',
+    "socket.spec": '{{"task": "{0}"}}',
     "plug.spec": '{{"source": "{0}"}}',
     "object_lock.locked_by": "shop_ana",
 }

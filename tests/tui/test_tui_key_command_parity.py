@@ -18,6 +18,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
+from flowctl import __version__
 from flowctl.base.config.settings import load
 from flowctl.cli import app as shell
 from flowctl.errors import FlowError, Refused
@@ -25,6 +26,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
+from flowctl.model.cluster.reports import SchedulerBeat
 from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.model.networks.webhooks import Webhook
 from flowctl.model.states import AgentStatus, CallStatus, Desired
@@ -84,6 +86,16 @@ def filled(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
+def _upgrade_daemons(control: Control) -> None:
+    """Give the daemons of the sample this release; older ones would refuse a backfill."""
+    for agent in control.store.fleet.agents():
+        state = {"slots": agent.slots, "status": agent.status, "resources": agent.resources}
+        stores.beat(control.store, agent.name, version=__version__, **state)
+    for name, host in (("s1", "h1"), ("s2", "h2")):
+        beat = SchedulerBeat(holder=name, name=name, hostname=host, pid=900, release=__version__)
+        control.store.schedulers.beat(beat, 10**9)
+
+
 def _more(control: Control) -> None:
     """Add a lost host, a paused processor and socket, two versions, a running call, an approval, and failures.
 
@@ -94,6 +106,7 @@ def _more(control: Control) -> None:
     for amount in ("+1", "+1"):
         processors.scale(control.for_user("cli", "flowctl scale"), "shop/parse", amount)
     stores.beat(control.store, "h4", status=AgentStatus.LOST)
+    _upgrade_daemons(control)
     running = stores.call("a" * 32, network="shop", status=CallStatus.RUNNING, finished_at=None)
     control.store.traffic.recorder.begin([running])
     failure = Failure(type="ValueError", message="no price", traceback="")

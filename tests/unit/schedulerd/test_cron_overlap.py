@@ -386,9 +386,10 @@ def test_outcomes_outlive_the_calls(plain):
 
 
 def test_a_run_that_was_deleted_before_its_outcome_was_recorded_is_unknown(plain):
+    plain.schedule(cron="@daily")
     sent = Fire(socket=QUEUE, due_at=datetime(2026, 3, 1, tzinfo=UTC), call_id="gone")
     plain.control.store.scheduling.fire([(sent, None)], term=None)
-    plain.schedule(cron="@daily")
+    plain._cron = None  # the row is that of an earlier leader
     plain.after(1)
     assert plain.outcomes() == ["unknown"]
     assert plain.backfill("2026-03-01", "2026-03-01").staying == {"unknown": 1}
