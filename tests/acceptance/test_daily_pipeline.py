@@ -70,7 +70,14 @@ def test_ninety_days_run_once_and_ten_are_repaired_after_the_retention(
     refused = cluster.invoke("schedule", "backfill", "sales/daily", *SPOILED, "--again")
     assert "then weekly, 2 weeks (2025-02-17, 2025-02-24), with sales@" in refused.stderr
     assert backfill()["backfills"] == []
-    backfill(*SPOILED, "--again", "-y")
+
+    # A cancellation includes the backfills of the dependent tasks.
+    with cluster.daemons["s1"].down():
+        backfill(*RANGE, "--again", "-y")
+        assert len(backfill()["backfills"]) == 4
+        backfill("--cancel")
+        assert cluster.json("schedule", "backfill", "sales/weekly")["backfills"] == []
+        backfill(*SPOILED, "--again", "-y")
     until(lambda: not backfill()["backfills"], "the end of the repair")
 
     assert files.ran("publish") == files.ran("train") == once(*range(16, 26))

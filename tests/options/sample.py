@@ -8,7 +8,6 @@ from itertools import product
 import pytest
 from msgspec.structs import replace
 
-from flowctl import __version__
 from flowctl.base.config.settings import load
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Failure
@@ -145,9 +144,9 @@ def _log(control: Control) -> None:
 
 
 def _fleet(control: Control) -> None:
-    stores.beat(control.store, "h1", slots=16, version=__version__)
+    stores.beat(control.store, "h1", slots=16)
     stores.beat(control.store, "h2", status=AgentStatus.STOPPED)
-    beat = SchedulerBeat(holder="s1", name="s1", hostname="h1", pid=9, release=__version__)
+    beat = SchedulerBeat(holder="s1", name="s1", hostname="h1", pid=9, release="0.8.0")
     control.store.schedulers.beat(beat, 10**9)
     for network in NETWORKS:
         loaded = [
