@@ -3,6 +3,7 @@
 import time
 from collections.abc import Iterator
 from contextlib import suppress
+from typing import Any
 
 import psycopg2
 import pytest
@@ -16,6 +17,7 @@ from flowctl.model.cluster.requests import FOR_AGENTS, RequestKind
 from flowctl.model.networks.flow import PlugSpec
 from flowctl.model.networks.locks import Lock
 from flowctl.services.logs.logs import Filter
+from flowctl.state.db.rows import insert_many
 from flowctl.state.store import Store
 from tests.servers.postgres import PostgresServer
 from tests.support import stores
@@ -166,6 +168,20 @@ def test_rights_on_parked_messages(team: Team, role: Role, options: dict, rights
             with suppress(StateDenied):
                 allowed += [right] if act() else []
     assert allowed == rights.split()
+
+
+def test_a_request_may_end_while_it_is_answered(
+    team: Team, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with team.store("queues_guest") as store, team.store("queues_scheduler") as scheduler:
+        made = request(store, "peek", STORE)
+
+        def insert_too_late(*arguments: Any) -> None:
+            store.requests.end(made, QUEUE)
+            insert_many(*arguments)
+
+        monkeypatch.setattr("flowctl.state.requests.requests.insert_many", insert_too_late)
+        assert not scheduler.requests.respond(made, ['{"count": 1}'])
 
 
 def test_only_the_requesting_account_sees_the_response(team: Team) -> None:

@@ -10,6 +10,7 @@ from typing import Any
 
 from msgspec import structs
 
+from flowctl.errors import FlowError
 from flowctl.model.cluster.requests import FOR_AGENTS, Request, RequestKind
 from flowctl.state.db.database import Repository, idempotent_writing, reading, writing
 from flowctl.state.db.rows import (
@@ -71,14 +72,27 @@ class Requests(Repository):
         """Return the requests of these kinds that have not expired."""
         return self._open(now, DaemonRequestRow.kind.in_(sorted(kinds)))
 
-    @writing
     def respond(self, request_id: str, bodies: Sequence[str]) -> bool:
         """Add responses, in this order; False if the request was deleted."""
-        if not select(self.database, [DaemonRequestRow.id], DaemonRequestRow.id == request_id):
+        try:
+            return self._respond(request_id, bodies)
+        except FlowError:
+            # If it was deleted just now, Postgres reports a missing right or a broken reference.
+            if self._exists(request_id):
+                raise
+            return False
+
+    @writing
+    def _respond(self, request_id: str, bodies: Sequence[str]) -> bool:
+        if not self._exists(request_id):
             return False
         rows = [{"request_id": request_id, "body": body} for body in bodies]
         insert_many(self.database, DaemonResponseRow, rows)
         return True
+
+    @reading
+    def _exists(self, request_id: str) -> bool:
+        return bool(select(self.database, [DaemonRequestRow.id], DaemonRequestRow.id == request_id))
 
     def take(self, request_id: str, limit: int = _MOST_TAKEN) -> list[str]:
         """Return and delete new responses, oldest first; only for the sender of the request."""
