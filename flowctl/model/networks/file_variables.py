@@ -21,6 +21,8 @@ class Variables(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The first version that had each variable; 0 if that is unknown."""
     secrets: tuple[str, ...] = ()
     """Those that look like secrets."""
+    hashes: tuple[str, ...] = ()
+    """Those of the secrets that came from the shell, with the salt of the whole file."""
     restored: dict[str, tuple[str, str]] = {}
     """Further variables that a rollback has brought back: the secret that has each value, and the
     name of the value there.

@@ -8,7 +8,7 @@ A CI job gets a secret that it may not read as an empty variable. So the fingerp
 variables that had a value from the shell, and an empty variable does not replace such a value.
 
 A copy in the environment `staging` reads `.env.staging` in place of `.env`, and never the file of
-production. It also refuses a shell that has the secrets of production.
+production. It also refuses a shell that has one of the secrets of production.
 """
 
 import hashlib
@@ -29,7 +29,7 @@ from flowctl.base.text.formatting import first_of
 from flowctl.base.text.secret_forms import MIN_LENGTH
 from flowctl.errors import InvalidInput, Refused, TooLarge
 from flowctl.model.addresses import address_of
-from flowctl.model.networks.file_variables import hash_of, with_variables
+from flowctl.model.networks.file_variables import hash_of, variables_of, with_variables
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.secret import MAX_SIZE, EnvFile, Secret, SecretReference
 from flowctl.services.control import Control
@@ -61,6 +61,8 @@ class EnvFiles:
     """The value and the fingerprint of each secret."""
     variables: dict[str, str] = field(default_factory=dict, repr=False)
     """The values in `env` that `env_secrets.py` has replaced, by their secrets."""
+    hashes: dict[str, tuple[str, ...]] = field(default_factory=dict, repr=False)
+    """For each of `changed` in production, the hashes of its secrets from the shell."""
     encrypted: dict[str, Secret] = field(default_factory=dict, repr=False)
     """Those of `changed` that a saved plan has; their values are unknown."""
     restored: dict[str, dict[str, tuple[str, str]]] = field(default_factory=dict)
@@ -149,7 +151,7 @@ class EnvFiles:
         variables = former_variables.replace_values(
             control, old, json.loads(value), version, were_stored
         )
-        return with_variables(fingerprint, variables)
+        return with_variables(fingerprint, replace(variables, hashes=self.hashes.get(name, ())))
 
 
 def plan(
@@ -215,7 +217,7 @@ def plan(
             planned.compare(file, values, _protected(spec, file, from_shell), stored.get(name, ""))
             if name in stored and name in planned.changed:
                 _refuse_incomplete([*warnings, *_empty_parts(file, environment)])
-            _refuse_production_values(control, planned, file, values, from_shell)
+            _keep_shell_in_production(control, planned, file, values, from_shell)
 
     if warns:
         planned.warnings += _unused_by_builds(spec, read)
@@ -260,27 +262,49 @@ def for_copy(file: EnvFile, environment: str) -> EnvFile:
     return replace(file, path=str(path.with_name(f"{path.name}.{environment}")))
 
 
-def _refuse_production_values(
+def _keep_shell_in_production(
     control: Control,
     planned: EnvFiles,
     file: EnvFile,
     values: Mapping[str, str],
     from_shell: Collection[str],
 ) -> None:
-    """Refuse to give a copy the secrets of a shell from which production has been applied."""
-    copy = planned.spec.name
-    if not (environments.environment_in_name(copy) and file.secret in planned.changed):
+    """Note the secrets that production takes from the shell, and refuse to give one to a copy."""
+    names = [name for name in from_shell if secret_variables.is_secret(name, values[name])]
+    if not (names and file.secret in planned.changed):
         return
 
-    names = [name for name in from_shell if secret_variables.is_secret(name, values[name])]
-    original = environments.original_of(copy)
-    stored = control.store.secrets.fingerprint(original, file.secret) if names else ""
+    network = planned.spec.name
+    if not environments.environment_in_name(network):
+        _, whole = planned.changed[file.secret]
+        planned.hashes[file.secret] = tuple(fingerprint_of(values[name], whole) for name in names)
+        return
 
-    if stored and stored.startswith(fingerprint_of(_as_secret(values), stored)):
+    original = environments.original_of(network)
+    stored = control.store.secrets.fingerprints(original)
+    if same := _equal_to_stored(names, values, file, stored):
         raise Refused(
-            f"{copy} would get {first_of(names)} with the values that {original} has in production",
+            f"{network} would get {first_of(same)} with the values that {original} has "
+            "in production",
             remedy="set the values for the copy in this shell",
         )
+
+
+def _equal_to_stored(
+    names: list[str], values: Mapping[str, str], file: EnvFile, stored: Mapping[str, str]
+) -> list[str]:
+    """Return the variables whose values a network has, by the fingerprints of its secrets."""
+    hashes = {one for text in stored.values() if hash_of(text) for one in variables_of(text).hashes}
+    salts = {one.partition(":")[0] for one in hashes}
+    same = [
+        name for name in names if any(fingerprint_of(values[name], it) in hashes for it in salts)
+    ]
+
+    # Releases up to 0.9.0 have stored only a hash of all values together.
+    whole = stored.get(file.secret, "")
+    if not same and whole and whole.startswith(fingerprint_of(_as_secret(values), whole)):
+        return names
+    return same
 
 
 def _as_secret(values: Mapping[str, str]) -> str:

@@ -113,10 +113,9 @@ def encrypted(control: Control, files: EnvFiles | None) -> tuple[Secret, ...]:
 
 def add_encrypted(control: Control, files: EnvFiles, saved: Sequence[Secret]) -> None:
     """Note the values of a saved plan that are not stored yet."""
+    stored = control.store.secrets.fingerprints(files.spec.name) if saved else {}
     for secret in saved:
-        is_stored = secret.fingerprint == control.store.secrets.fingerprint(
-            files.spec.name, secret.name
-        )
+        is_stored = secret.fingerprint == stored.get(secret.name, "")
         if secret.network == files.spec.name and not is_stored:
             files.changed[secret.name] = "", secret.fingerprint
             files.encrypted[secret.name] = secret

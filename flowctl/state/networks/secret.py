@@ -59,11 +59,11 @@ class Secrets(Repository):
         )
 
     @reading
-    def fingerprint(self, network: str, name: str) -> str:
-        """Return the fingerprint of a secret, also outside the selected environment; or nothing."""
-        query = "SELECT fingerprint FROM secret WHERE network = {0} AND name = {0}"
+    def fingerprints(self, network: str) -> dict[str, str]:
+        """Return the fingerprints of a network's secrets, also outside the selected environment."""
+        query = "SELECT name, fingerprint FROM secret WHERE network = {0}"
         query = query.format(self.database.driver.parameter)
-        return next((text for (text,) in self.database.execute(query, (network, name))), "")
+        return dict(self.database.execute(query, (network,)).fetchall())
 
     @reading
     def of_stable_sides(self, network: str = "") -> dict[tuple[str, str], frozenset[str]]:

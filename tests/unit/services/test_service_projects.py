@@ -415,7 +415,11 @@ def test_a_copy_refuses_the_shell_of_production(
         return applying.plan(me, [recipe])[0]
 
     monkeypatch.setenv("STRIPE_KEY", "live-4711")
-    live = apply(me, project, env_file=[{"shell": ["STRIPE_KEY"]}])
+    monkeypatch.setenv("MAIL_TOKEN", "live-0815")
+    monkeypatch.setenv("REGION", "eu")
+    live = apply(me, project, env_file=[{"shell": ["MAIL_TOKEN", "REGION", "STRIPE_KEY"]}])
+
+    monkeypatch.setenv("MAIL_TOKEN", "test-0815")
     with pytest.raises(Refused, match="n--pr-1 would get STRIPE_KEY with the values"):
         plan_copy()
 
