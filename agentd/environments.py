@@ -370,6 +370,7 @@ def _build_container(
         clock=clock,
         is_strict=bool(allowed),
         python=python,
+        app=Path(sandbox.folder).name if sandbox else "",
     )
 
     if not allows(required := needs.required_python(), image.python):

@@ -1,7 +1,8 @@
 """Images of processors: pull them, start Python in them, and remove those that are no longer used.
 
 A record in the cache names each image that was checked on this host. Only images that flowctl
-pulled are removed.
+pulled are removed. An image that was pulled with the login of an app is private: another app gets
+it only after a pull of its own.
 """
 
 import base64
@@ -77,6 +78,10 @@ class _ImageRecord(Struct, frozen=True):
     """The ways of starting Python that were tried successfully."""
     python: str = ""
     """The version of the Python in the image, if that was started."""
+    apps: tuple[str, ...] = ()
+    """The IDs of the only apps that may use it; empty if it is not private."""
+    is_public: bool = False
+    """Whether an app has got it without a login."""
 
 
 class _Config(Struct, frozen=True, rename="pascal"):
@@ -117,11 +122,13 @@ def prepare(
     clock: Clock,
     is_strict: bool,
     python: str = "",
+    app: str = "",
 ) -> Image:
     """Return the image of a container, pulled and checked; `login` is USER:PASSWORD or empty.
 
     With `is_strict` a short name means the public registry, not an image built on this host.
     `python` is the folder of the interpreter to mount; by default the image must contain one.
+    `app` is the ID of the app, if it is kept from others.
 
     Raises:
         BuildFailed: there is no container engine or no such image, or its Python cannot be used.
@@ -129,15 +136,22 @@ def prepare(
     engine = _require_engine(log)
     name = full_name(container.image) if is_strict else container.image
 
-    with build_lock(cache / FOLDER / _file_name(container.image), clock=clock):
+    # All spellings share the lock, or one could find a private image before it has its record.
+    short_name = full_name(container.image).rpartition("/")[2].removesuffix(":latest")
+    with build_lock(cache / FOLDER / _file_name(short_name), clock=clock):
         previous = _inspect(engine, name, log)
-        image, note = _pull(engine, container, login, previous, log)
+        if previous and _is_of_others(_read(_record_file(cache, previous)), app):
+            image, note = _pull_private(engine, container, login, log), ""
+        else:
+            image, note = _pull(engine, container, login, previous, log)
 
-        path = cache / FOLDER / f"{_file_name(image.id)}.json"
+        path = _record_file(cache, image)
         record = _read(path) or _ImageRecord(engine, image.id)
         record = msgspec.structs.replace(
             record, was_pulled=record.was_pulled or previous is None or previous.id != image.id
         )
+        record = _with_user(record, app, has_login=bool(login))
+        write_atomically(path, msgspec.json.encode(record), is_durable=False)  # the check may fail
 
         options = (container.entrypoint, container.user, container.network, container.volumes)
         start_method = repr((*options, python) if python else options)
@@ -155,6 +169,33 @@ def prepare(
         raise log.fail(f"the image {container.image} contains {reason}", remedy=USE_NEWER)
 
     return Image(engine, image.id, image.shown, note, image.preload, record.python or "3")
+
+
+def _record_file(cache: Path, image: _ImageInspection) -> Path:
+    return cache / FOLDER / f"{_file_name(image.id)}.json"
+
+
+def _is_of_others(record: _ImageRecord | None, app: str) -> bool:
+    return bool(app and record and record.apps and app not in record.apps)
+
+
+def _with_user(record: _ImageRecord, app: str, *, has_login: bool) -> _ImageRecord:
+    """Return the record of an image after an app has got it."""
+    if app in record.apps or record.is_public or not record.was_pulled:
+        return record
+    if has_login:
+        return msgspec.structs.replace(record, apps=(*record.apps, app))
+    return msgspec.structs.replace(record, apps=(), is_public=True) if app else record
+
+
+def _pull_private(engine: str, container: Container, login: str, log: BuildLog) -> _ImageInspection:
+    """Return an image that this host has for other apps, if the registry gives it to this one."""
+    if container.pull is Pull.NEVER or container.image.startswith("localhost/"):
+        raise log.fail(
+            f'this host has the image "{container.image}" only by the credentials of another app',
+            remedy="name its registry, set `credentials`, and write pull: missing",
+        )
+    return _pull(engine, container, login, None, log)[0]
 
 
 def _require_engine(log: BuildLog) -> str:
