@@ -176,5 +176,10 @@ def _code(spec: ProcessorSpec, identity: Identity) -> set[str]:
             path = cache.joinpath(*path.relative_to(cache).parts[:2])
             if identity.sandbox is None:
                 share_tree(path)
+        elif identity.sandbox:
+            # As a mount of its own, a folder of the project could be a link that a task has made.
+            if folders & {*map(str, (path, *path.parents))} and ".." not in path.parts:
+                continue
+            identity.sandbox.check_reach(str(path), is_mounted=True)
         folders.add(str(path))
     return folders

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from agentd.execution.os_user import OsUser
 from flowctl.base.system import procfs
 lazy from agentd.runtime.confinement import ALL, LIST, READ
 
@@ -39,6 +40,16 @@ class Protected(Struct, frozen=True, kw_only=True):
         if resolved.is_relative_to(procfs.SELF.parent):  # variables and files of other processes
             return str(procfs.SELF.parent)
         return next((place for place in self.hidden if Path(place).is_relative_to(resolved)), "")
+
+    def replaceable(self, path: Path) -> Path | None:
+        """Return the first place on the way to a path that some app could replace by a link."""
+        agent = OsUser("", os.geteuid(), os.getegid(), tuple(os.getgroups()), "")
+        return agent.replaceable(path, is_fixed=self._has_fixed_entries)
+
+    def _has_fixed_entries(self, folder: Path) -> bool:
+        folder = folder.resolve()
+        is_above = any(Path(place).is_relative_to(folder) for place in self.hidden)
+        return is_above or any(map(folder.is_relative_to, self.read_only))
 
     def rules(self, own: Iterable[str], source: str, interpreter: str) -> list[Rule]:
         """Return the rules for an app with folders of its own, and those that its recipe names."""

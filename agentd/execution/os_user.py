@@ -3,6 +3,7 @@
 import os
 import stat
 import struct
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -49,10 +50,16 @@ class OsUser:
         """Return whether the user may read, or also write, a place that is mounted for it."""
         return self._may(path, _READ) and (not writes or self._may(path, _WRITE))
 
-    def replaceable(self, path: Path) -> Path | None:
-        """Return the first place on the way to a path that the user could replace by a link."""
+    def replaceable(
+        self, path: Path, is_fixed: Callable[[Path], bool] = lambda _folder: False
+    ) -> Path | None:
+        """Return the first place on the way to a path that the user could replace by a link.
+
+        `is_fixed` tells whether something else than permissions protects the entries of a folder.
+        """
         places = (place for way in (path, path.resolve()) for place in (*way.parents[::-1], way))
-        return next(filter(self._may_replace, places), None)
+        exposed = (place for place in places if not is_fixed(place.parent))
+        return next(filter(self._may_replace, exposed), None)
 
     def _may_replace(self, path: Path) -> bool:
         try:

@@ -89,7 +89,20 @@ def _entries(folder: str, most: int) -> list[os.DirEntry[str]]:
 
 
 def _variables(file: Path) -> list[tuple[str, str]]:
+    """Return the variables in a file; a task may replace it at any time."""
     with suppress(OSError):
-        if file.is_file() and file.stat().st_size <= _MAX_SIZE:  # to read a pipe would block
-            return dotenv_files.written_values(file.read_text("utf-8-sig", errors="replace"))
+        if not file.is_file():
+            return []
+
+        with open(file, "rb", opener=_open_at_once) as opened:
+            # Pipes have no size, and neither have the variables of this process in /proc.
+            size = os.fstat(opened.fileno()).st_size
+            content = opened.read(size) if 0 < size <= _MAX_SIZE else b""
+
+        text = content.decode("utf-8-sig", errors="replace")
+        return dotenv_files.written_values(text.replace("\r\n", "\n"))
     return []
+
+
+def _open_at_once(path: str, flags: int) -> int:
+    return os.open(path, flags | getattr(os, "O_NONBLOCK", 0))  # Windows has no such pipes

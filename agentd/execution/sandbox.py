@@ -12,10 +12,11 @@ agent's, so that the app cannot replace these parts by links:
 import marshal
 import os
 import shutil
+import stat
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -58,6 +59,8 @@ class Sandbox(Struct, frozen=True, kw_only=True):
     interpreter: str = ""
     volumes: tuple[str, ...] = ()
     """The sources of volumes that the host allows."""
+    stores: tuple[str, ...] = ()
+    """The directories with the large values of all apps, from which it is kept."""
     container_user: str = ""
     """The user and the group, as the container engine numbers them."""
 
@@ -112,6 +115,37 @@ class Sandbox(Struct, frozen=True, kw_only=True):
         """Let only the app open a folder."""
         if self.user:
             ownership.give(folder, self.user.uid, self.user.gid)
+
+    def kept_from(self, stores: Sequence[str]) -> Sandbox:
+        """Return a sandbox whose code cannot read these stores of large values either.
+
+        Raises:
+            Denied: the agent may not change the permissions of one.
+        """
+        added = [store for store in stores if store not in self.stores]
+        if not added:
+            return self
+
+        protected = self.protected
+        if protected:
+            hidden = {*protected.hidden, *map(os.path.realpath, added)}
+            protected = structs.replace(protected, hidden=tuple(sorted(hidden)))
+        for store in added:
+            self._forbid_listing(Path(store))
+        return structs.replace(self, protected=protected, stores=(*self.stores, *added))
+
+    def _forbid_listing(self, store: Path) -> None:
+        """Without their random names, a user can open none of the values in a store."""
+        if self.user is None or not _is_listed_by_all(store) or self.user.obstacle(store):
+            return
+
+        with suppress(OSError):
+            store.chmod(stat.S_IMODE(store.stat().st_mode) & ~stat.S_IROTH)
+        if _is_listed_by_all(store):
+            raise Denied(
+                f"{self.network} could read the large values of all apps in {store}",
+                remedy=f"chmod o-r {store}",
+            )
 
     def remove_worker(self, token: str) -> None:
         """Remove the folders of a worker that has ended."""
@@ -178,9 +212,6 @@ class Sandbox(Struct, frozen=True, kw_only=True):
                 f'that may: app_users = ["{self.network}=USER"] in the settings of the host',
             )
 
-        if is_mounted:
-            self._check_is_fixed(Path(path))
-
         if protected := self.protected:
             hidden = protected.hides(Path(path)) or (is_mounted and protected.holds(Path(path)))
             if hidden:
@@ -189,12 +220,22 @@ class Sandbox(Struct, frozen=True, kw_only=True):
                     remedy="move it to another folder, or upload the project",
                 )
 
+        if is_mounted:
+            self._check_is_fixed(Path(path))
+
     def _check_is_fixed(self, path: Path) -> None:
         """Refuse a folder that a task could replace by a link, which the engine would follow."""
         if self.user and not self.has_named_user and (place := self.user.replaceable(path)):
             raise Denied(
                 f"{self.network} cannot mount {path}: its tasks could replace {place}",
                 remedy=f"let only its owner write to {place.parent}, or upload the project",
+            )
+
+        if self.protected and (place := self.protected.replaceable(path)):
+            raise Denied(
+                f"{self.network} cannot mount {path}: tasks could replace {place} by a link",
+                remedy="upload the project, move the folder to where only root can rename it, "
+                "or install the agent as root",
             )
 
     def container(self, declared: Container) -> Container:
@@ -209,6 +250,14 @@ class Sandbox(Struct, frozen=True, kw_only=True):
                     f"this host does not allow the volume {source} for {self.network}",
                     remedy=f'add "{self.network}={source}" to allowed_volumes in its settings',
                 )
+            if self.protected and Path(source).is_absolute():
+                self._check_is_fixed(Path(source))
 
         as_app = structs.replace(declared, user=self.container_user)
         return ConfinedContainer(**structs.asdict(as_app))
+
+
+def _is_listed_by_all(folder: Path) -> bool:
+    with suppress(OSError):
+        return bool(folder.stat().st_mode & stat.S_IROTH)
+    return False

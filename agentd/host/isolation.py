@@ -23,6 +23,7 @@ from agentd.host import (
     checkout_owners,
     lasting_folders,
     protected_places,
+    shared_builds,
     user_numbers,
     written_copies,
 )
@@ -66,7 +67,9 @@ class Isolation:
 
         self._settings = settings
         self.records = AppRecords(settings.paths, clock)
+        self._clock = clock
         self._is_open = False
+        self._has_shared_builds = False
         self._numbers = user_numbers.usable()
         self.obstacle = self._find_obstacle()
         """Why apps cannot have users of their own; empty if they can."""
@@ -92,6 +95,7 @@ class Isolation:
         if self._settings.paths.config.parent == home:  # elsewhere, other daemons may need it
             ownership.close(self._settings.paths.config)
         self._is_open = True
+        self._has_shared_builds = with_files
         self.keep_open()
 
         if with_files:
@@ -102,6 +106,8 @@ class Isolation:
 
     def keep_open(self) -> None:
         """Open these folders again: systemd closes them at the start of an outdated unit."""
+        if self._has_shared_builds:
+            self._has_shared_builds = shared_builds.close(self._settings.paths.cache, self._clock)
         for folder in self._passages() if self._is_open else ():
             ownership.open_passage(folder)
 
@@ -141,9 +147,8 @@ class Isolation:
         folder = self.records.folder / app
         is_in_place = spec.source.kind in (SourceKind.PATH, SourceKind.COMMAND)
         source = spec.source.path if is_in_place else ""
-        stores = protected_places.value_folders(control)
         is_foreign = partial(checkout_owners.is_of_another, self._settings.paths, app)
-        find_protected = partial(protected_places.find, control.settings, stores, network, source)
+        find_protected = partial(protected_places.find, control.settings, network, source)
 
         sandbox = Sandbox(
             network=network,
@@ -153,14 +158,12 @@ class Isolation:
             checkouts=tuple(it for it in record.checkouts if not is_foreign(Path(it))),
             source=source,
             volumes=app_settings.values_for(self._settings.allowed_volumes, network),
-        )
+        ).kept_from(protected_places.value_folders(control))
 
         if sandbox.source:
             sandbox.check_reach(sandbox.source, is_mounted=bool(spec.container.image))
         if spec.container.image:
             sandbox = replace(sandbox, container_user=_container_user(sandbox))
-        for store in stores:
-            _close_store(store, sandbox)
 
         self._prepare(sandbox)
         return sandbox
@@ -273,25 +276,6 @@ def _mode_of(path: Path) -> int:
     with suppress(OSError):
         return path.stat().st_mode
     return 0
-
-
-def _close_store(folder: Path, sandbox: Sandbox) -> None:
-    """Let no app list a store of large values; without their random names, it can open none.
-
-    Raises:
-        Denied: the agent may not change the folder.
-    """
-    user = sandbox.user
-    if user is None or not (mode := _mode_of(folder)) & stat.S_IROTH or user.obstacle(folder):
-        return
-
-    with suppress(OSError):
-        folder.chmod(stat.S_IMODE(mode) & ~stat.S_IROTH)
-    if _mode_of(folder) & stat.S_IROTH:
-        raise Denied(
-            f"{sandbox.network} could read the large values of all apps in {folder}",
-            remedy=f"chmod o-r {folder}",
-        )
 
 
 def _container_user(sandbox: Sandbox) -> str:

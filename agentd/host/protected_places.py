@@ -3,7 +3,7 @@
 import logging
 import os
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 from agentd.execution.landlock_rules import Protected
@@ -28,12 +28,12 @@ _VIRTUAL_ENVIRONMENTS = (".venv", "venv", "env")
 """Their usual names in a project."""
 
 
-def find(settings: Settings, values: Iterable[Path], network: str, source: str) -> Protected:
+def find(settings: Settings, network: str, source: str) -> Protected:
     """Return the places for an app; `source` is the folder of its code in place, if any."""
     home = Path(os.environ.get("HOME") or "/").resolve()
     is_home = home != home.parent
     of_user = [path for path in home.glob(".*") if not path.is_symlink()] if is_home else []
-    hidden = {os.path.realpath(path) for path in (*_files_of(settings), *values, *of_user)}
+    hidden = {os.path.realpath(path) for path in (*_files_of(settings), *of_user)}
 
     programs = [sys.prefix, sys.base_prefix, str(PROGRAM.parents[2])]
     programs += _OF_ROOT if is_root() else ()
@@ -51,7 +51,7 @@ def find(settings: Settings, values: Iterable[Path], network: str, source: str) 
     )
 
 
-def value_folders(control: Control) -> list[Path]:
+def value_folders(control: Control) -> list[str]:
     """Return the folders that are stores of large values, or have been."""
     try:
         urls = {stores.current_store(control), *(it.url for it in control.store.values.settings())}
@@ -60,7 +60,7 @@ def value_folders(control: Control) -> list[Path]:
         return []
 
     labels = (stores.store_label(control, url) for url in urls if not url.startswith("s3://"))
-    return [Path(label) for label in sorted(labels) if label.startswith("/")]
+    return [label for label in sorted(labels) if label.startswith("/")]
 
 
 def _files_of(settings: Settings) -> Iterator[Path | str]:

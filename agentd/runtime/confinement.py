@@ -28,6 +28,8 @@ _SCOPES_SINCE = 6
 _SCOPES = 0b11
 """Abstract sockets and signals."""
 _CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446
+_SET_GROUPS = {"x86_64": 116, "aarch64": 159, "riscv64": 159, "powerpc64le": 81, "s390x": 206}
+"""The number of this system call on each kind of machine."""
 _PATH_BENEATH = 1
 _PR_SET_DUMPABLE = 4
 _PR_SET_NO_NEW_PRIVS = 38
@@ -63,10 +65,19 @@ def confine(ids: list[int], rules: list[tuple[str, int]]) -> None:
 def confine_thread(ids: list[int], rules: list[tuple[str, int]]) -> None:
     """Leave this thread, for good, only the access to files that `confine` would."""
     if ids:
+        _set_groups_of_thread(ids[2:])
         _call("setfsgid", ids[1])
         _call("setfsuid", ids[0])
 
     _give_up_rights(rules)
+
+
+def _set_groups_of_thread(groups: list[int]) -> None:
+    """Unlike `os.setgroups`, leave the other threads as they are."""
+    machine = getattr(sys.implementation, "_multiarch", "").partition("-")[0]
+    if number := _SET_GROUPS.get(machine):
+        array = (ctypes.c_uint32 * len(groups))(*groups)
+        _call("syscall", number, len(groups), ctypes.addressof(array))
 
 
 def _set_inheritable(capabilities: int) -> None:

@@ -153,6 +153,22 @@ def check_large_values(host: Host) -> None:
     assert host.cluster.flowctl(*words, stdin=text) == text * 2
 
 
+def check_later_store(host: Host) -> None:
+    """A running app cannot list a store of large values that is set after its start."""
+    store = host.folder / "shared/values"
+    store.mkdir(parents=True)
+    for folder in (store.parent, store):
+        folder.chmod(0o777)
+    targets = NOTHING | {"run": [["ls", str(store)]]}
+    host.cluster.flowctl(*PREVIEW, "restart", "shop/tasks", "--wait")
+    assert host.call("pry", *PREVIEW, targets=targets)
+
+    host.cluster.flowctl("store", "set", str(store))
+
+    until(lambda: host.call("pry", *PREVIEW, targets=targets) == [], "the store is hidden")
+    host.cluster.flowctl("store", "set", "default")
+
+
 def check_cancellation(host: Host) -> None:
     """The programs and the temporary files of a cancelled call end with it."""
     note = Path(host.call("who", *PREVIEW)["files"], "hanging")
@@ -198,6 +214,7 @@ def test_a_preview_and_its_build_reach_nothing_of_production(host: Host) -> None
     check_large_values(host)
     check_cancellation(host)
     check_spare_executor(host, targets)
+    check_later_store(host)
 
 
 @pytest.mark.parametrize("host", ["users"], indirect=True)

@@ -134,6 +134,9 @@ def needs_new_executors(before: Assignment, after: Assignment, identity: Identit
 
     If the environment changes, they are replaced when the agent has built the new one.
     """
+    if identity.sandbox and before.value_folders != after.value_folders:
+        return True
+
     old = before.processor
     new = after.processor
     is_new_upload = old.spec.source.snapshot != new.spec.source.snapshot
@@ -231,6 +234,7 @@ def start_process(
     check_assignment(assignment, identity.allowed_sources, variables.values)
     if not _prepare_sandbox(identity):
         return None
+    sandbox = identity.sandbox and identity.sandbox.kept_from(assignment.value_folders)
 
     gpus = assign(Path(identity.status).parent, spec.resources.gpu, identity.token)
     if gpus is None:
@@ -240,9 +244,7 @@ def start_process(
     env |= cluster_variables.for_processor(
         spec, identity.cluster_variables, env
     ) | cluster_variables.of_environment(identity.network, assignment.environment)
-    options = ProcessOptions(
-        identity.python, env, identity.sandbox, spec.container.image, spec.memory
-    )
+    options = ProcessOptions(identity.python, env, sandbox, spec.container.image, spec.memory)
 
     try:
         launch, scratch = _launcher(options, spec, identity)
@@ -307,7 +309,8 @@ def _shared_import_path(spec: ProcessorSpec, identity: Identity, options: Proces
     files = watched_files.read(watched_files.source_of(spec))
     code = spec.source, files and files.digest, identity.paths, identity.packages
     queues = identity.network, _location_names(spec, identity)["prefix"]
-    inputs = queues, code, options.python, sorted(options.env.items())
+    stores = options.sandbox.stores if options.sandbox else ()
+    inputs = queues, code, stores, options.python, sorted(options.env.items())
     digest = hashlib.blake2b(repr(inputs).encode(), digest_size=16).hexdigest()
     folder = (
         Path(options.sandbox.folder, "imports") if options.sandbox else Path(identity.status).parent
@@ -335,7 +338,13 @@ def _shared_paths(
 def mask_of(assignment: Assignment, identity: Identity, secrets: Sequence[str]) -> Mask:
     """Return the mask for these secrets of a processor, and for those in the files of its code."""
     source = assignment.processor.spec.source
-    return Mask([*secrets, *secrets_in_files(_code_folder(assignment, identity), source)])
+    folder = _code_folder(assignment, identity)
+    find = partial(secrets_in_files, folder, source)
+
+    # Through a link to another app's file, a task could see which of its guesses are masked.
+    sandbox = identity.sandbox and identity.sandbox.kept_from(assignment.value_folders)
+    found = sandbox.run_in_thread(find) if folder and sandbox else find()
+    return Mask([*secrets, *found])
 
 
 def _launcher(

@@ -46,6 +46,8 @@ class Assignment(Struct, frozen=True, kw_only=True):
     """The further queues to consume, by the part of a queue whose limits have changed."""
     secrets: tuple[Secret, ...] = ()
     """The secrets of the processor that have a value."""
+    value_folders: tuple[str, ...] = ()
+    """The directories that are stores of large values, or have been; apps are kept from them."""
     workers: int = 1
     """Number of deployments of the processor, which share its rate limit."""
     doomed: int = 0

@@ -48,6 +48,7 @@ from flowctl.state.db.tables import (
     SocketRow,
     WorkerRow,
 )
+from flowctl.state.db.value_tables import ValueStoreRow
 from flowctl.state.networks.collectors import read_collectors
 from flowctl.state.networks.queue_parts import parts
 lazy from flowctl.state.networks import flow_queries, leftovers, name_changes, network_links
@@ -59,11 +60,17 @@ def assignments(
     """Return the assignment of each of these deployments."""
     left = leftovers.read(database) if with_leftovers and deployments else []
     ordered = sorted(deployments, key=lambda deployment: deployment.network)
+    folders = _value_folders(database) if deployments else ()
     return [
-        assignment
+        replace(assignment, value_folders=folders)
         for network, group in groupby(ordered, key=lambda deployment: deployment.network)
         for assignment in _of_network(database, network, list(group), left)
     ]
+
+
+def _value_folders(database: Database) -> tuple[str, ...]:
+    stores = select(database, [ValueStoreRow.url])
+    return tuple(sorted(url for (url,) in stores if url.startswith("/")))
 
 
 def _connected_plugs(database: Database, network: str, sockets: Sequence[str]) -> list[Plug]:

@@ -37,7 +37,16 @@ from flowctl.state.db.database import (
     writing,
 )
 from flowctl.state.db.fields import EPOCH
-from flowctl.state.db.rows import count, delete, insert, load, select, server_time, update
+from flowctl.state.db.rows import (
+    bump_revision,
+    count,
+    delete,
+    insert,
+    load,
+    select,
+    server_time,
+    update,
+)
 from flowctl.state.db.tables import NetworkRow
 from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.state.db.value_tables import StoredValueRow, ValueChunkRow, ValueStoreRow, contains
@@ -63,7 +72,8 @@ class StoredValues(Repository):
 
     @writing
     def configure(self, setting: StoreSetting) -> None:
-        """Make a store the current one."""
+        """Make a store the current one, and wake the workers that keep apps from it."""
+        bump_revision(self.database)
         delete(self.database, ValueStoreRow, ValueStoreRow.url == setting.url)
         insert(self.database, ValueStoreRow, [structs.asdict(setting)])
 

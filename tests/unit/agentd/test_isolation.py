@@ -1,5 +1,6 @@
 """Which sandbox an app gets, the numbers of users, and what Landlock allows."""
 
+import json
 import os
 import sqlite3
 import stat
@@ -15,25 +16,30 @@ import pytest
 from msgspec.structs import replace
 
 from agentd.execution import ownership
+from agentd.execution.identity import Identity
 from agentd.execution.landlock_rules import Protected
-from agentd.execution.os_user import OsUser
+from agentd.execution.os_user import OsUser, share_tree
 from agentd.execution.sandbox import Sandbox
-from agentd.host import isolation, protected_places
+from agentd.host import cache_use, isolation, protected_places, shared_builds
 from agentd.host.app_records import AppRecords
 from agentd.host.checkout_owners import checkout_of
 from agentd.host.isolation import Isolation
 from agentd.runtime import confinement
+from agentd.worker.executors.executor_setup import mask_of
 from flowctl.base.clock import SystemClock
 from flowctl.base.config.settings import load
+from flowctl.base.daemons.workers import WorkerProcess
 from flowctl.base.system import procfs
 from flowctl.errors import Denied, Misconfigured
 from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
 from flowctl.services.control import open_control
 from flowctl.services.values.configuration import set_store
 from tests.support import stores
 from tests.support.agent_transcript import make_assignment
 from tests.support.needs import need, need_root
+from tests.support.projects import write
 
 NUMBERS = range(99_990, 99_992)
 
@@ -153,8 +159,12 @@ def opens(path: Path, flags: int = os.O_RDONLY) -> bool:
 
 
 def without_files() -> Assignment:
+    return with_source(Source(kind=SourceKind.CODE))
+
+
+def with_source(source: Source) -> Assignment:
     assignment = make_assignment()
-    spec = replace(assignment.processor.spec, source=Source(kind=SourceKind.CODE))
+    spec = replace(assignment.processor.spec, source=source)
     return replace(assignment, processor=replace(assignment.processor, spec=spec))
 
 
@@ -162,7 +172,7 @@ def confined(folder: Path, network: str = "shop", source: str = "", **settings: 
     """Return the sandbox that an agent with Landlock makes."""
     need(confinement.landlock_version() > 0, "Landlock")
     loaded = load({"FLOWCTL_HOME": str(folder / "agent"), **settings})
-    protected = protected_places.find(loaded, (), network, source)
+    protected = protected_places.find(loaded, network, source)
     return Sandbox(network=network, folder=str(folder / "app"), protected=protected, source=source)
 
 
@@ -257,6 +267,75 @@ def test_no_container_mounts_a_folder_that_its_tasks_could_replace(public: Path)
         sandbox.check_reach(str(public / name))
         with pytest.raises(Denied, match="its tasks could replace"):
             sandbox.check_reach(str(public / name), is_mounted=True)
+
+
+def test_under_landlock_no_container_mounts_a_folder_that_an_app_could_replace(
+    tmp_path: Path,
+) -> None:
+    (inner := tmp_path / "project/inner").mkdir(parents=True)
+    sandbox = replace(confined(tmp_path), volumes=(str(inner),))
+
+    sandbox.check_reach(str(inner.parent), is_mounted=True)
+    with pytest.raises(PermissionError):
+        sandbox.run_in_thread(lambda: inner.parent.rename(tmp_path / "moved"))
+
+    sandbox.check_reach(str(inner))
+    with pytest.raises(Denied, match="by a link"):
+        sandbox.check_reach(str(inner), is_mounted=True)
+    with pytest.raises(Denied, match="by a link"):
+        sandbox.container(Container(image="python", volumes=(f"{inner}:/data",)))
+
+
+@pytest.mark.parametrize("has_user", [True, False])
+def test_only_values_that_the_app_can_read_are_masked(public: Path, has_user: bool) -> None:
+    project, foreign = public / "project", public / "agent/data/foreign"
+    write(public, {"project/.env": "A_TOKEN=own-4711", "agent/data/foreign": "B_TOKEN=other-4711"})
+    (project / ".env.guess").symlink_to(foreign)
+    for file, group in ((project / ".env", NUMBERS[1]), (foreign, os.getegid())):
+        os.chown(file, -1, group)
+        file.chmod(0o640)
+
+    user = OsUser("app", NUMBERS[0], NUMBERS[0], (NUMBERS[1],), "")
+    with_user = Sandbox(network="shop", folder=f"{public}/app", user=user)
+    sandbox = with_user if has_user else confined(public, source=str(project))
+    worker = Identity(
+        worker="w", deployment="d", network="n", agent="a", python="", status="", sandbox=sandbox
+    )
+    groups = os.getgroups()
+
+    mask = mask_of(with_source(Source(kind=SourceKind.PATH, path=str(project))), worker, [])
+
+    assert mask.hide("own-4711 other-4711") == "*** other-4711"
+    assert os.getgroups() == groups
+
+
+@pytest.mark.usefixtures("has_users")
+def test_builds_that_were_open_to_all_are_closed_when_no_worker_needs_them(
+    public: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    settings = load({"FLOWCTL_HOME": str(public / "agent")})
+    cache = settings.paths.cache
+    folders = [cache / "checkouts/used", cache / "checkouts/unused", cache / "venvs/unused"]
+    for folder in folders:
+        folder.mkdir(parents=True)
+        share_tree(folder)
+    cache_use.record(cache, "key", cache_use.Parts(commit="used"))
+
+    former = {"worker": "w", "deployment": "d", "network": "n", "agent": "a", "python": ""}
+    (file := public / "w.json").write_text(json.dumps(former | {"status": "", "cache": str(cache)}))
+    workers = [WorkerProcess(1, "", file)]
+    monkeypatch.setattr(shared_builds, "running_workers", lambda: workers)
+
+    def find_open() -> list[Path]:
+        return [folder for folder in folders if folder.stat().st_mode & stat.S_IRWXO]
+
+    host = Isolation(settings, SystemClock())
+    host.open_folders()
+    assert find_open() == folders[:1]
+
+    workers.clear()
+    host.keep_open()
+    assert find_open() == []
 
 
 def test_landlock_hides_the_key_of_a_client_and_each_new_key_of_kubernetes(tmp_path: Path) -> None:

@@ -5,6 +5,7 @@ import os
 import pytest
 from msgspec import structs
 
+from agentd.execution.identity import Identity
 from agentd.execution.own_secrets import secrets_in_files
 from agentd.worker.executors.executor_setup import mask_of
 from flowctl.model.networks.source import Source, SourceKind
@@ -29,6 +30,9 @@ def test_the_files_that_libraries_load_are_found(tmp_path, file):
     write(tmp_path, {"app/shop.py": "", file: text})
     source = Source(kind=SourceKind.PATH, watch=(str(tmp_path / "etc/shop.conf"),))
     assert set(secrets_in_files(str(tmp_path / "app"), source)) == {"t0 ken", "pa55"}
+
+
+WORKER = Identity(worker="w", deployment="d", network="n", agent="a", python="", status="")
 
 
 def test_defaults_and_names_of_accounts_stay_readable(tmp_path):
@@ -57,5 +61,5 @@ def test_executors_mask_the_secrets_of_its_folder(tmp_path):
     source = Source(kind=SourceKind.PATH, path=str(tmp_path))
     spec = structs.replace(assignment.processor.spec, source=source)
     processor = structs.replace(assignment.processor, spec=spec)
-    mask = mask_of(structs.replace(assignment, processor=processor), None, ["other"])
+    mask = mask_of(structs.replace(assignment, processor=processor), WORKER, ["other"])
     assert mask.hide("KeyError: t0ken-1, other") == "KeyError: ***, ***"
