@@ -5,6 +5,7 @@ These hosts cannot run containers; `tests/acceptance/test_apps_apart.py` tries t
 
 import json
 import re
+import secrets
 import zipfile
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -32,6 +33,8 @@ find /etc/credstore /run/credentials/flowctl-* /opt/flowctl/order.json /var/log/
 _FILES_WITHOUT_ROOT = (
     "find /home/plain -name order.json -o -name secret.keys -o -name authorized_keys"
 )
+_LOGS_OF_SERVICES = "journalctl --no-pager; find /var/log/flowctl* -type f -exec cat {} +; ps axww"
+_LOGS_WITHOUT_ROOT = "find /home/plain -name '*.log*' -type f -exec cat {} +; ps axww"
 _ADD_PLAIN_USER = """
 useradd --create-home --shell /bin/bash plain
 cp -r /home/deploy/.ssh /home/plain
@@ -136,42 +139,54 @@ class Shop:
         assert self.call("who")["files"] != self.call("who", *PREVIEW)["files"]
         assert "cancelled" not in self.run("show", "call", waiting)
 
-    def check_outputs(self) -> None:
+    def query_api(self, *paths: str) -> list[str]:
+        name = f"reader-{secrets.token_hex(2)}"
+        token = self.run("-q", "token", "add", name, "--role", "viewer").split()[-1]
+        return json.loads(self.admin.site.sh(HOST, 'python3 -c "$@"', _GET, token, *paths))
+
+    def check_outputs(self, logs_of_host: str, *, has_api: bool = True) -> None:
         """No output, log, report or reply of the API has the secret that production has printed."""
-        site = self.admin.site
-        calls = [
-            call["id"]
-            for call in json.loads(self.run("-n", "shop", "ls", "calls", "-o", "json"))["items"]
-        ]
-        texts = [self.run("show", "call", call) for call in calls]
-        assert any("the key is" in text for text in texts)
+        listed = json.loads(self.run("-n", "shop", "ls", "calls", "-o", "json"))["items"]
+        calls = [call["id"] for call in listed]
 
-        for words in ("status -o json", "logs", "history", "errors", "events", "export", "db json"):
-            done = self.admin.attempt("-n", "shop", *words.split())
-            texts += [done.stdout, done.stderr]
-        self.run("report", "--payloads", "--out", "report.zip")
-        with zipfile.ZipFile(site.shared / "shop/report.zip") as report:
-            texts += [report.read(name).decode(errors="replace") for name in report.namelist()]
-        (site.shared / "shop/report.zip").unlink()
-        texts.append(
-            site.sh(
-                HOST,
-                "journalctl --no-pager; cat /var/log/flowctl*/*.log /var/log/flowctl/*/*; ps axww",
-            )
-        )
+        # These must have the line with the secret, or the search would prove nothing.
+        printed = {
+            "show call": "".join(self.run("show", "call", call) for call in calls),
+            "logs": self.run("-n", "shop", "logs"),
+            "report": self.report(),
+            "host": self.admin.site.sh(HOST, logs_of_host),
+        }
+        texts = {}
+        if has_api:
+            paths = [f"calls/{call}" for call in calls]
+            printed["API calls"] = "".join(self.query_api("calls", *paths))
+            printed["API logs"], texts["API"] = self.query_api("logs", "processors")
+        assert [name for name, text in printed.items() if "the key is ***" not in text] == []
 
-        token = self.run("-q", "token", "add", "reader", "--role", "viewer").split()[-1]
-        paths = ["logs", "calls", "processors", *(f"calls/{call}" for call in calls)]
-        texts.append(site.sh(HOST, 'python3 -c "$@"', _GET, token, *paths))
-        assert [text for text in texts if PLANTED in text] == []
+        for words in ("status -o json", "history", "errors", "events", "export", "db json"):
+            done = self.admin.run("-n", "shop", *words.split())
+            texts[words] = done.stdout + done.stderr
+        assert [name for name, text in texts.items() if not text.strip()] == []
+
+        assert [name for name, text in (printed | texts).items() if PLANTED in text] == []
+        assert "cannot answer" not in printed["host"]
+
+    def report(self) -> str:
+        file = self.admin.site.shared / "report.zip"
+        self.run("report", "--payloads", "--out", str(file))
+        with zipfile.ZipFile(file) as report:
+            texts = [report.read(name).decode(errors="replace") for name in report.namelist()]
+        file.unlink()
+        return "".join(texts)
 
 
 _GET = """
-import sys, urllib.request
-for path in sys.argv[2:]:
+import json, sys, urllib.request
+def get(path):
     login = {"Authorization": f"Bearer {sys.argv[1]}"}
     request = urllib.request.Request(f"http://127.0.0.1:8080/v1/{path}", headers=login)
-    print(urllib.request.urlopen(request).read().decode())
+    return urllib.request.urlopen(request).read().decode()
+print(json.dumps([get(path) for path in sys.argv[2:]]))
 """
 
 
@@ -189,7 +204,7 @@ def test_a_new_host_keeps_apps_apart_also_without_root(site: Site, admin: Admini
     shop.check_preview(_FILES_OF_SERVICES, "/usr/local/bin/flowctl")
     assert shop.call("who")["uid"] != shop.call("who", *PREVIEW)["uid"]
     check_users_of_daemons(site)
-    shop.check_outputs()
+    shop.check_outputs(_LOGS_OF_SERVICES)
     assert "schedulerd" in admin.run("logs", "schedulerd").stdout
 
     site.sh(HOST, _ADD_PLAIN_USER)
@@ -200,6 +215,7 @@ def test_a_new_host_keeps_apps_apart_also_without_root(site: Site, admin: Admini
         _FILES_WITHOUT_ROOT, site.sh(HOST, "readlink -f /home/plain/.local/bin/flowctl")
     )
     assert shop.call("who")["uid"] == int(site.sh(HOST, "id -u plain"))
+    shop.check_outputs(_LOGS_WITHOUT_ROOT, has_api=False)
 
 
 def apply_recipe(shop: Shop, network: str, **keys: object) -> None:
@@ -253,7 +269,7 @@ def test_an_upgrade_keeps_users_and_files_and_can_return(site: Site, admin: Admi
     admin.run(*INSTALL)
     shop.check_preview(_FILES_OF_SERVICES, "/usr/local/bin/flowctl")
     check_users_of_daemons(site)
-    shop.check_outputs()
+    shop.check_outputs(_LOGS_OF_SERVICES)
 
     rotation = re.findall(r"try: (flowctl (?:host passwd|secret new-key).*)", upgraded.stderr)
     assert len(rotation) == 2, upgraded.stderr
