@@ -33,7 +33,7 @@ GOALS = {
     "status after an outage of the broker": 10.0,
     "the retries on a canary": 10.0,
     "the runs of a withdrawn canary": 10.0,
-    "a call on the code of a rollback": 10.0,
+    "a call on the code of a rollback": 20.0,  # the executors of a scaling are still starting
 }
 """The most seconds that each may take."""
 

@@ -86,7 +86,7 @@ def test_plans_mask_passwords_and_data_keeps_them(trials: Trials) -> None:
 
     def assert_masked(line: str) -> None:
         text = printed(trials, line)
-        assert "shop:***@db" in text, line
+        assert "redis://:***@cache" in text, line
         assert "hunter" not in text, line
 
     for line in ("plan new.yaml --out saved.plan", "diff new.yaml", "apply new.yaml"):
@@ -96,7 +96,9 @@ def test_plans_mask_passwords_and_data_keeps_them(trials: Trials) -> None:
     trials.prepare("apply --plan saved.plan -y")
     for line in ("diff shop@1 shop@2", "restore shop@1 --dry-run", "restore shop@1"):
         assert_masked(line)
-    assert "shop:hunter2@db" in printed(trials, "export shop")
+    exported = printed(trials, "export shop")
+    assert "redis://:hunter2@cache" in exported
+    assert "hunter2@db" not in exported  # the variable has become a secret
 
     summaries = printed(trials, "history 2") + printed(trials, "undo")
     assert "description changed" in summaries

@@ -345,7 +345,7 @@ class TestExamples:
     def test_a_dry_run_of_named_calls_changes_nothing(self, run: Trials) -> None:
         failed = sample.IDS["shop_failed0"]
         outcome = run(f"replay {failed} --dry-run")
-        assert "to repeat: 1 call (each as a new run)" in outcome.out
+        assert "to repeat: 1 failed call (each in its run)" in outcome.out
         assert not outcome.changed
         assert "is not on record" in run("replay shopchild --dry-run").err
 
