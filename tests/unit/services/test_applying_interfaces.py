@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.broker.base import QueueSpec
 from flowctl.client import Flow
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.recipe.editing import draft as drafted
@@ -41,8 +40,7 @@ def home(tmp_path: Path) -> Iterator[Home]:
         home.apply(screen.shop(("parse", "store")))
         old = network_edits.with_socket("parse", SocketSpec(name="old", task="do"))
         network_edits.carry_out(home.control, network_edits.edit(home.control, "shop", old))
-        home.control.broker.declare([QueueSpec(name=QUEUE)])
-        home.control.broker.publish([stores.outgoing("a", QUEUE)])
+        stores.enqueue(home.control, [stores.outgoing("a", QUEUE)])
         yield home
 
 
