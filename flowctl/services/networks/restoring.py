@@ -3,6 +3,7 @@
 from msgspec import structs
 
 from flowctl.base.text.formatting import first_of
+from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.commit import Checkout
 from flowctl.model.networks.file_variables import ALL
 from flowctl.model.networks.flow import NetworkSpec
@@ -16,6 +17,7 @@ lazy from flowctl.recipe.changes import operator_changes
 lazy from flowctl.services.networks import (
     applying,
     network_edits,
+    renaming,
     rollbacks,
     stable_versions,
     waiting_work,
@@ -39,7 +41,7 @@ def plan(control: Control, text: str, *, force: bool = False) -> Plan:
     number = version_address.number or 0
     later = rollbacks.changes_after(control, target.name, number)
     # Otherwise the user means to undo just the changes of operators.
-    is_rollback = any(rollbacks.is_release(control, entry) for entry in later)
+    is_rollback = any(rollbacks.is_release(control, e) for e in later if not _is_renaming(e))
     kept = list[operator_changes.Field]()
 
     def change(present: NetworkSpec) -> NetworkSpec:
@@ -74,6 +76,10 @@ def plan(control: Control, text: str, *, force: bool = False) -> Plan:
         text = f"{version_address} has the code of canary {rollout.name}, which was not promoted"
         return planned.with_warning(text)
     return planned
+
+
+def _is_renaming(entry: Entry) -> bool:
+    return any(difference.kind == renaming.KIND for difference in entry.differences)
 
 
 def _with_variables(

@@ -178,8 +178,9 @@ def test_the_first_version_of_an_included_entry_is_updated(user: Control, name: 
     first = processors.find(user, name).spec
     own = dict.fromkeys([*first.env, "MINE"], "mine")
     edit(user, name, env=own, retry=replace(first.retry, max=9))
-    assert processors.find(user, name).spec.source == first.source
+    edited = processors.find(user, name).spec  # its variables may have become secrets
+    assert (edited.source, edited.env.keys()) == (first.source, own.keys())
     update(user, name)
     found, (newest,) = processors.find(user, name).spec, library.find(user, name).recipe.processors
     assert found.source.code == newest.source.code != first.source.code
-    assert (found.env, found.retry.max) == (newest.env | own, 9)
+    assert (found.env, found.retry.max) == (newest.env | edited.env, 9)
