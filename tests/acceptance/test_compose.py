@@ -9,8 +9,9 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+import pika
+import psycopg2
 import pytest
-import yaml
 
 from flowctl.base.config.settings import load
 from tests.servers import standins
@@ -36,7 +37,11 @@ processors:
                 time.sleep(0.1)
             time.sleep(seconds)
             return time.time()
+        def logins(_):
+            files = ("/etc/passwd", "/logins/flowctl.state", "/logins/flowctl.broker")
+            return [os.access(file, os.R_OK) for file in files]
     sockets:
+      logins: logins
       total: total
       slow: slow
 """
@@ -53,10 +58,6 @@ class Composition:
             "RABBITMQ_IMAGE": standins.rabbitmq_server(engine), "RABBITMQ_PORT": str(broker),
         }  # fmt: skip
         self.flowctl = Command(home)
-
-        context = (ROOT / "docs/compose.toml").read_text()
-        context = context.replace(":5432/", f":{state}/").replace(":5672/", f":{broker}/")
-        self.flowctl.ok("context", "import", "--use", stdin=context)
 
     def __call__(self, *words: str, stdin: str = "") -> str:
         """Run podman-compose."""
@@ -103,10 +104,13 @@ def test_a_cluster_in_containers(composition: Composition) -> None:
     build = ("--podman-build-args=--layers=false --network host", "up", "--detach")
     output = composition(*build, "--build-arg", f"BASE={standins.python(engine)}")
     assert output.count("COMMIT localhost/flowctl") == 1
+    context = composition("--profile", "context", "run", "--rm", "-T", "context")
+    flowctl.ok("context", "import", "--use", stdin=context)
     composition.await_servers()
     composition("exec", "-T", "scheduler", "flowctl", "apply", "-", "-y", stdin=RECIPE)
     flowctl.ok("secret", "set", "shop/rate", stdin="4000")
     assert json.loads(flowctl.ok("call", "price.total", "3").out) == [12, "flowctl-app-"]
+    check_logins(composition)
     for service in ("scheduler", "agent1", "agent2"):
         engine.run("healthcheck", "run", f"flowctl_{service}_1")
     # The agent ends its workers, and the other one takes over.
@@ -115,6 +119,21 @@ def test_a_cluster_in_containers(composition: Composition) -> None:
     assert json.loads(flowctl.ok("call", "price.total", "4").out) == [16, "flowctl-app-"]
     assert composition.agents() == {"agent1": ("stopped", 2), "agent2": ("running", 2)}
     check_restart(composition)
+
+
+def check_logins(composition: Composition) -> None:
+    """Check that no task reads the passwords, and that those in compose.yaml open nothing."""
+    flowctl = composition.flowctl
+    assert json.loads(flowctl.ok("call", "price.logins", "0").out) == [True, False, False]
+
+    settings = load({"FLOWCTL_HOME": flowctl.environment["FLOWCTL_HOME"]})
+    state, broker = (
+        re.sub(r":\w+@", ":flowctl@", url) for url in (settings.state, settings.broker)
+    )
+    with pytest.raises(psycopg2.OperationalError, match="password authentication failed"):
+        psycopg2.connect(state)
+    with pytest.raises(pika.exceptions.AMQPConnectionError, match="ACCESS_REFUSED"):
+        pika.BlockingConnection(pika.URLParameters(broker))
 
 
 def check_restart(composition: Composition) -> None:
@@ -133,22 +152,6 @@ def check_restart(composition: Composition) -> None:
     composition.await_servers()
     assert json.loads(flowctl.ok("result", call).out) < stopped_at
     assert json.loads(flowctl.ok("call", "price.total", "5").out) == [20, "flowctl-app-"]
-
-
-@pytest.mark.slow
-def test_one_command_selects_the_cluster_of_compose(tmp_path: Path) -> None:
-    flowctl = Command(tmp_path)
-    services = yaml.safe_load((ROOT / "compose.yaml").read_text())["services"]
-
-    flowctl.ok("context", "import", str(ROOT / "docs/compose.toml"), "--use")
-
-    settings = load({"FLOWCTL_HOME": flowctl.environment["FLOWCTL_HOME"]})
-    for name, server in (("state", "postgres"), ("broker", "rabbitmq")):
-        inside = services["scheduler"]["environment"][f"FLOWCTL_{name.upper()}"]
-        (published,) = services[server]["ports"]
-        address = re.sub(r"\$\{\w+:-(\d+)\}:\d+", r"\1", published)
-        url = inside.partition("?")[0]  # it declines TLS, which no local connection needs
-        assert getattr(settings, name) == url.replace(f"@{server}/", f"@{address}/")
 
 
 def test_compose_has_the_health_check_of_the_image() -> None:

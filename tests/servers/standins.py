@@ -33,8 +33,7 @@ exec $as_nobody postgres -D $data -c listen_addresses=* -c unix_socket_directori
 """
 _RABBITMQ = """\
 #!/bin/sh
-export HOME=/var/lib/rabbitmq
-exec /usr/lib/rabbitmq/bin/rabbitmq-server
+exec rabbitmq-server
 """
 _RABBITMQ_SETTINGS = """\
 raft.wal_max_size_bytes = 64000000
@@ -107,7 +106,13 @@ def postgres_server(engine: Podman) -> str:
         "localhost/postgres",
         (*PROGRAMS, f"postgresql-{folder.parent.name}", "util-linux"),
         {_ENTRYPOINT: _POSTGRES},
-        without=("libllvm14", "locales", "postgresql-client-15", "postgresql-common", "ssl-cert"),
+        without=(
+            "libllvm14",
+            "locales",
+            "postgresql-client-common",
+            "postgresql-common",
+            "ssl-cert",
+        ),
         settings=[f"ENV PATH={folder}:/usr/sbin:/usr/bin:/sbin:/bin", "STOPSIGNAL SIGINT"],
     )
 
@@ -119,4 +124,8 @@ def rabbitmq_server(engine: Podman) -> str:
         (*PROGRAMS, "rabbitmq-server", "util-linux"),
         {_ENTRYPOINT: _RABBITMQ, "/etc/rabbitmq/rabbitmq.conf": _RABBITMQ_SETTINGS},
         without=("openssl", "procps", "python3", "socat"),
+        settings=[
+            "ENV HOME=/var/lib/rabbitmq",
+            "ENV PATH=/usr/lib/rabbitmq/bin:/usr/sbin:/usr/bin:/bin",
+        ],
     )

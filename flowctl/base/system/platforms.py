@@ -20,8 +20,8 @@ def require_daemons() -> None:
     require_linux(
         "the daemons of a cluster run",
         remedy="`flowctl run --local` and `flowctl try` need no daemons. For a cluster, run "
-        "`docker compose up -d` and `flowctl context import docs/compose.toml --use` in the "
-        f"checkout of flowctl{', or use WSL' if sys.platform == 'win32' else ''}",
+        "`docker compose up -d` in the checkout of flowctl, as docs/guides/containers.md shows"
+        f"{', or use WSL' if sys.platform == 'win32' else ''}",
     )
 
 
