@@ -22,8 +22,7 @@ from tests.support.previous_release import PREVIOUS
 from tests.support.prying_shop import NOTHING, PLANTED, write_project
 
 HOST = "h1"
-WITHOUT_API = ("host", "install", HOST, "--servers", HOST, "--slots", "6")
-INSTALL = (*WITHOUT_API, "--api", HOST)
+INSTALL = ("host", "install", HOST, "--servers", HOST, "--slots", "6", "--api", HOST)
 PREVIEW = ("--environment", "pr-1")
 _FILES_OF_SERVICES = """
 find /etc/credstore /run/credentials/flowctl-* /opt/flowctl/order.json /var/log/flowctl*/ \\
@@ -231,9 +230,7 @@ def add_to_ledgers(shop: Shop) -> list[Any]:
 def test_an_upgrade_keeps_users_and_files_and_can_return(site: Site, admin: Administrator) -> None:
     old = Shop(admin, [downloads.install_previous(site.shared / "previous"), "-P", "-m", "flowctl"])
     shop = Shop(admin)
-    admin.run(
-        *WITHOUT_API, program=old.program
-    )  # its API would not start again after the migration
+    admin.run(*INSTALL, program=old.program)
     site.sh(HOST, _ALLOW_USER)
     old.apply_production()
     apply_recipe(old, "orders", run_as="orders")
@@ -255,6 +252,10 @@ def test_an_upgrade_keeps_users_and_files_and_can_return(site: Site, admin: Admi
     site.sh(HOST, _SCHEDULER_FAILS)
     failed = admin.attempt("host", "upgrade", "-y")
     assert "returned to the earlier version" in failed.stdout, failed.stdout + failed.stderr
+    assert "HTTP API" not in failed.stdout
+    assert PREVIOUS.version in site.sh(HOST, "readlink /opt/flowctl/current")
+    site.sh(HOST, "systemctl restart flowctl-api")
+    assert "books" in shop.query_api("processors")[0]
     assert "flowctl-app-" in site.sh(HOST, "cat /var/tmp/has-failed/call")
     assert add_to_ledgers(shop) == [["orders", of_orders, 3], ["flowctl", of_books, 4]]
     site.sh(HOST, "echo 'exit 0' > /usr/local/bin/fail-late")
@@ -266,7 +267,6 @@ def test_an_upgrade_keeps_users_and_files_and_can_return(site: Site, admin: Admi
     assert user.startswith("flowctl-app-")
     assert site.sh(HOST, "cat /etc/flowctl/config.toml") == 'app_users = ["orders=orders"]'
 
-    admin.run(*INSTALL)
     shop.check_preview(_FILES_OF_SERVICES, "/usr/local/bin/flowctl")
     check_users_of_daemons(site)
     shop.check_outputs(_LOGS_OF_SERVICES)

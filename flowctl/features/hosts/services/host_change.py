@@ -189,6 +189,7 @@ def _take_back(
                 replace_workers(control, agent.name, report, pids=new_workers)
             if not change.was_interrupted:  # else older workers may have the URLs of that change
                 shell.run(["rm", "-f", "--", earlier])
+            host_install.finish_return(shell, facts, change.release)
     except FlowError as second:
         return Refused(
             f"{error.message}; taking the change back failed: {second.message}",

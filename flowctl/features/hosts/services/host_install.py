@@ -229,11 +229,19 @@ def check_apps(shell: Shell, facts: HostFacts, release: str) -> None:
 
 def prepare_return(shell: Shell, facts: HostFacts, failed: str) -> None:
     """Undo what keeps a host's earlier release from working, after a new one has `failed`."""
+    _run_step_of_return("prepare", shell, facts, failed)
+
+
+def finish_return(shell: Shell, facts: HostFacts, failed: str) -> None:
+    """Start the daemons that a host's earlier release cannot run, from the `failed` one."""
+    _run_step_of_return("finish", shell, facts, failed)
+
+
+def _run_step_of_return(step: str, shell: Shell, facts: HostFacts, failed: str) -> None:
     if failed != facts.release:
         python = f"{facts.path}/{failed}/bin/python"
-        shell.run(
-            [python, "-P", "-m", _RETURN, f"{facts.path}/{facts.release}"], timeout=_CHECK_TIMEOUT
-        )
+        earlier = f"{facts.path}/{facts.release}"
+        shell.run([python, "-P", "-m", _RETURN, step, earlier], timeout=_CHECK_TIMEOUT)
 
 
 def activate(

@@ -276,7 +276,13 @@ class Upgrade:
             host_install.failure(host, error, self._report)
             message = f"{outcome.message}; returning to {earlier} failed: {error.message}"
             return replace(outcome, message=message)
+
         message = f"returned to the earlier version: {outcome.message}"
+        try:
+            with connect(host, self._reporter(host)) as shell:
+                host_install.finish_return(shell, prepared.facts, prepared.release)
+        except FlowError as error:
+            message += f"; the HTTP API does not run: {error.message}"
         return replace(back, done="failed", message=message, error=outcome.error)
 
     def _activate(

@@ -40,6 +40,8 @@ HIDDEN = (Path("/root"), Path("/home"), Path("/run/user"))
 """What ProtectHome= of the units hides from the daemons."""
 _FIRST_RELEASES = {"DelegateSubgroup": 254}
 """The keys that only newer releases of systemd know."""
+_HIDING = ":"
+"""Before a command, it only tells systemd to expand no variables."""
 _NOT_STARTED = ("failed", "activating")
 """States of a unit whose start has failed; it is `activating` while systemd waits to try again."""
 
@@ -158,7 +160,13 @@ def installed_command(program: str, root: Path = Path("/")) -> str:
         return ""
     lines = text.replace("\\\n", " ").splitlines()
     commands = [line.partition("=")[2].strip() for line in lines if line.startswith("ExecStart=")]
-    return commands[-1] if commands else ""
+    return commands[-1].removeprefix(_HIDING) if commands else ""
+
+
+def hide_command(program: str) -> None:
+    """Keep releases up to 0.9.0 from taking over a daemon's unit, until it is written again."""
+    file = TARGET / unit_name(program)
+    file.write_text(re.sub(r"(?m)^ExecStart=/", f"ExecStart={_HIDING}/", file.read_text()))
 
 
 def configured_servers(program: str, root: Path) -> tuple[str, ...]:

@@ -54,7 +54,8 @@ class Hosts:
         monkeypatch.setattr(installed_schema, "start_obstacle", self.start_obstacle)
         for name in ("examine", "prepare", "check_apps", "activate"):
             monkeypatch.setattr(host_install, name, getattr(self, name))
-        monkeypatch.setattr(host_install, "prepare_return", lambda *_: None)
+        for name in ("prepare_return", "finish_return"):
+            monkeypatch.setattr(host_install, name, lambda *_: None)
         monkeypatch.setattr(host_upgrade, "served_deployments", lambda *_: frozenset())
         monkeypatch.setattr(host_upgrade, "await_health", lambda _control, found, _before: found)
         monkeypatch.setattr(host_upgrade, "other_workers", lambda *_: [8])
