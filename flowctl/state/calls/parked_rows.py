@@ -59,7 +59,8 @@ def named(database: Database, queue: QueueName, ids: Sequence[str]) -> list[Any]
 
 def delete_returning(database: Database, fields: Sequence[Any], *where: Any) -> list[Row]:
     """Delete rows, and return some of their columns as they are stored."""
-    query = ParkedMessageRow.delete().where(*where).returning(*fields)
+    table: Any = ParkedMessageRow  # the types of peewee do not describe `delete` of a class
+    query = table.delete().where(*where).returning(*fields)
     return list(database.execute(*database.write(query)).fetchall())
 
 
