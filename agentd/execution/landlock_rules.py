@@ -43,8 +43,7 @@ class Protected(Struct, frozen=True, kw_only=True):
 
     def replaceable(self, path: Path) -> Path | None:
         """Return the first place on the way to a path that some app could replace by a link."""
-        agent = OsUser("", os.geteuid(), os.getegid(), tuple(os.getgroups()), "")
-        return agent.replaceable(path, is_fixed=self._has_fixed_entries)
+        return OsUser.of_process().replaceable(path, is_fixed=self._has_fixed_entries)
 
     def _has_fixed_entries(self, folder: Path) -> bool:
         folder = folder.resolve()

@@ -50,6 +50,11 @@ class OsUser:
         """Return whether the user may read, or also write, a place that is mounted for it."""
         return self._may(path, _READ) and (not writes or self._may(path, _WRITE))
 
+    @staticmethod
+    def of_process() -> OsUser:
+        """Return the user with whose rights this process opens files."""
+        return OsUser("", os.geteuid(), os.getegid(), tuple(os.getgroups()), "")
+
     def replaceable(
         self, path: Path, is_fixed: Callable[[Path], bool] = lambda _folder: False
     ) -> Path | None:
