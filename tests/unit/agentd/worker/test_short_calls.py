@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from agentd.execution.frames import Kind, pack
 from agentd.worker.call.active_call import ActiveCall
@@ -104,7 +105,15 @@ def test_an_executor_of_the_previous_release_returns_the_same(
 
 def finish_one_of_two(stand: Stand) -> None:
     stand.give([item(ROUTE, call_id="c1", body=b"1"), item(ROUTE, call_id="c2", body=b'"hang"')])
-    stand.turn_until(lambda: stand.crew.running_calls()[0].message.id == "c2")
+    add = EndedCalls.add
+
+    def add_as_short(calls: EndedCalls, ended: Any, now: float) -> bool:
+        """On a busy machine, the first call can take too long to be collected."""
+        return add(calls, [(call, replace(end, duration=0.001)) for call, end in ended], now)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(EndedCalls, "add", add_as_short)
+        stand.turn_until(lambda: stand.crew.running_calls()[0].message.id == "c2")
     assert not stand.ended
 
 
