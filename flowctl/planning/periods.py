@@ -9,6 +9,7 @@ from datetime import UTC, date, datetime, timedelta
 from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput
+from flowctl.model.calls.bound_inputs import named_arguments
 from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.values import ARGUMENTS, JSON, Value
 from flowctl.model.networks.flow import Socket
@@ -137,6 +138,20 @@ def period_in(socket: Socket, value: Value, now: datetime) -> Period:
         )
     refuse_incomplete(period, now)
     return period
+
+
+def further_arguments(socket: Socket, value: Value) -> dict[str, object]:
+    """Return the arguments that follow the period in a valid input, by their names."""
+    parameters = socket.task.arguments if socket.task else ()
+    if value.content_type == BOUND:
+        value = named_arguments(value, parameters)
+
+    given = json.loads(without_marks(value.body))
+    if not isinstance(given, dict):
+        return {}
+
+    first = parameters[0].name if parameters else next(iter(given), "")
+    return {name: given[name] for name in given if name != first}
 
 
 def _first_argument(socket: Socket, value: Value) -> object:

@@ -14,7 +14,7 @@ from msgspec import Raw, Struct, field, json, structs
 from agentd.worker.call.collected_sends import NONE_COLLECTED, Collected
 from agentd.worker.call.emitted_events import EmittedEvents
 from agentd.worker.call.masking import NO_SECRETS, Mask
-from agentd.worker.call.routing import CallOutput, CallRoute, running_record
+from agentd.worker.call.routing import CallEnd, CallOutput, CallRoute, running_record
 from agentd.worker.call.streams import Stream
 from agentd.worker.call.transcript import Transcript
 from flowctl.broker.base import Delivery
@@ -163,6 +163,8 @@ class ActiveCall(Struct):
     """It returns to its queue, so that start must not be stored any more."""
     refusal: Failure | None = None
     """Why it must not start: it may have started before."""
+    answer: CallEnd | None = None
+    """Its outcome, if it does not become the run of its period."""
     is_recorded: bool = False
     """The start of this attempt is on record, by this worker or by one that died."""
     outbox_entry: Outgoing | None = None

@@ -121,6 +121,8 @@ class CallEnd(msgspec.Struct):
     """The input, if only its secrets keep it out of the record; handlers get it."""
     is_requeued: bool = False
     """The function has returned its message to the queue."""
+    is_postponed: bool = False
+    """The function has not started; the call returns after `retry_after`, and uses no retry."""
     entries: Sequence[Entry] = ()
     """What the application's result backend has stored for the outcome."""
     reported_failure: Failure | None = None
@@ -298,6 +300,8 @@ def _route(
 ) -> Finished:
     if outcome.failure is None:
         return _route_success(route, message, outcome, received_at)
+    if outcome.is_postponed:
+        return _route_poll(route, message, outcome, received_at, outcome.retry_after)
     if outcome.retry or outcome.is_requeued:
         requested = outcome.retry.delay if outcome.retry else 0.0
         return _route_retry(route, message, outcome, received_at, requested)

@@ -665,6 +665,8 @@ class Admission:
             decisions.add(call, self.fail(CANCELLED))
         elif call.state is CallState.LOOKING_UP and (outcome := pass_on_result(call, self)):
             decisions.add(call, outcome)
+        elif call.state in (CallState.JOINING, CallState.LOOKING_UP) and call.answer:
+            decisions.add(call, call.answer)
         elif call.state in (CallState.JOINING, CallState.LOOKING_UP) and call.refusal:
             decisions.add(call, self.fail(call.refusal))
         elif call.state in (CallState.JOINING, CallState.LOOKING_UP):

@@ -10,7 +10,7 @@ import pytest
 
 from flowctl import CallFailed, LocalFlow
 from flowctl.authoring.apps import recipe_of_app
-from flowctl.errors import InvalidInput, RecipeError, Refused
+from flowctl.errors import InvalidInput, RecipeError
 from flowctl.services.calls import backfills, due_labels
 from flowctl.services.records import retention
 from tests.support.projects import write
@@ -21,16 +21,18 @@ BERLIN = ZoneInfo("Europe/Berlin")
 DAY = date(2025, 10, 26)
 SOURCE = """
 from datetime import date, datetime
-from flowctl import App, Composition, Context
+from flowctl import App, Composition, Context, Retry
 
 app = App("sales")
 ledger = []
-broken = set()
+broken, late = set(), set()
 
 @app.task
 def clean(day: date) -> int:
     if day in broken:
         raise ValueError("bad rows")
+    if day in late:
+        raise Retry("no file", after="1m")
     ledger.append(day)
     return day.day
 
@@ -53,6 +55,23 @@ def monthly(first: date) -> date:
 @app.task
 def ask(day: date) -> Composition[int]:
     return daily.s(day)
+
+@app.task
+def remind(day: date) -> None:
+    daily.send(day)
+
+@app.task(period="day")
+def scaled(day: date, factor: int = 1) -> int:
+    ledger.append(day)
+    return day.day * factor
+
+@app.task(period="day")
+def circle(day: date) -> Composition[int]:
+    return ask_circle.s(day)
+
+@app.task
+def ask_circle(day: date) -> Composition[int]:
+    return circle.s(day)
 
 bad = App("bad")
 
@@ -144,8 +163,65 @@ def test_a_step_is_the_run_of_its_period(sales, local):
         "tasks.daily",
         "tasks.clean",
     ]
-    with pytest.raises(CallFailed, match="has run for 2025-10-26"):
-        sales.ask.call(DAY)
+    assert sales.ask.call(DAY) == 26
+    assert sales.ledger == [DAY]
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_step_waits_for_the_run_of_its_period_and_replaces_a_failed_one(sales, local, fails):
+    local.load(sales.app, schedules=[])
+    sales.late.add(DAY)
+    first, asking = sales.daily.send(DAY), sales.ask.send(DAY)
+    local.advance("30s")
+    assert records(local, "daily")[0].run_id == first.id
+    assert sales.ledger == []
+
+    sales.late.clear()
+    if fails:
+        first.cancel()
+    assert asking.result() == 26
+    assert (records(local, "daily")[0].run_id != first.id) is fails
+    assert sales.ledger == [DAY]
+
+
+def test_a_task_that_sends_a_good_period_starts_nothing(sales, local):
+    local.load(sales.app, schedules=[])
+    sales.daily.call(DAY)
+    sales.remind.call(DAY)
+    local.advance("1s")
+    assert (sales.ledger, local.failures()) == ([DAY], [])
+
+
+@pytest.mark.parametrize(
+    "plug", ["a.ask -> a.tick", "{from: a.ask, to: a.tick, argument: day}"]
+)
+def test_plugs_get_the_result_of_a_period_once(local, tmp_path, plug):
+    code = "def ask(day): return day\\ndef tick(day): return 7\\ndef note(total): return total"
+    sockets = "ask: {}, tick: {period: day, paused: true}, note: {}"
+    recipe = f'processors: {{a: {{source: {{code: "{code}"}}, sockets: {{{sockets}}}}}}}'
+    file = tmp_path / "clock.yaml"
+    file.write_text(f"network: clock\n{recipe}\nplugs: [{plug}, a.tick -> a.note]\n")
+    local.load(file)
+    for _ in range(2):
+        local.send("a.ask", str(DAY))
+        local.advance("1s")
+    assert (local.results("a.tick"), local.results("a.note")) == ([7, 7], [7])
+
+
+def test_a_period_cannot_wait_for_itself(sales, local):
+    local.load(sales.app, schedules=[])
+    with pytest.raises(CallFailed, match="cannot wait for itself"):
+        sales.circle.call(DAY)
+    with pytest.raises(CallFailed, match="cannot wait for itself"):
+        sales.ask_circle.call(DAY + timedelta(days=1))
+
+
+def test_other_arguments_for_a_good_period_are_a_conflict(sales, local):
+    local.load(sales.app, schedules=[])
+    assert [sales.scaled.call(DAY, 2), sales.scaled.call(DAY, 2)] == [52, 52]
+    with pytest.raises(CallFailed, match="has run for 2025-10-26 with other arguments"):
+        sales.scaled.call(DAY, 3)
+    assert sales.scaled.call(DAY) == 52
     assert sales.ledger == [DAY]
 
 
@@ -171,9 +247,9 @@ def test_a_good_period_is_not_repeated_after_its_calls_have_expired(sales, local
     sales.daily.call(DAY)
     local.advance("30d")
     retention.collect(local._control, retention.ages(local._control))
-    with pytest.raises(Refused, match="has run for 2025-10-26"):
-        sales.daily.send(DAY)
-    assert records(local, "daily")[0].result.body == b"26"
+    assert sales.app.list_runs() == []
+    assert [sales.daily.call(DAY), sales.ask.call(DAY)] == [26, 26]
+    assert sales.ledger == [DAY]
 
 
 def test_a_bad_period_changes_nothing(sales, local):
