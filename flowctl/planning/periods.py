@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta
 
@@ -12,6 +12,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.calls.bound_inputs import named_arguments
 from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.values import ARGUMENTS, JSON, Value
+from flowctl.model.cluster.due_records import DueRecord
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.periods import Period
 from flowctl.model.networks.schedule import PeriodSize, Schedule
@@ -21,6 +22,7 @@ from flowctl.portable.formats.references import inline_reference
 from flowctl.portable.formats.type_marks import marked
 from flowctl.portable.formats.unset_marks import without_marks
 
+RAN_WITHOUT_PERIOD = "the task ran at its due time, but had no `period` then"
 _INSTANT = timedelta(microseconds=1)
 _YEARS = range(1900, 9000)
 _MONTH = re.compile(r"\d{4}-\d\d")
@@ -44,6 +46,12 @@ def last_complete(schedule: Schedule, moment: datetime) -> Period:
     """Return the period that a schedule with `period` runs at a moment."""
     assert schedule.period
     return Period.last_complete(schedule.period, moment, zone_of(schedule))
+
+
+def covered_by(schedule: Schedule, records: Iterable[DueRecord]) -> set[Period]:
+    """Return the last complete period of each run without a period that may have succeeded."""
+    ran = (one for one in records if one.run_id and not (one.period or one.outcome.needs_run))
+    return {last_complete(schedule, record.due_at) for record in ran}
 
 
 def due_of(schedule: Schedule, period: Period) -> datetime:

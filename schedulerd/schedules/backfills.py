@@ -7,7 +7,9 @@ records.
 
 import logging
 from collections.abc import Collection, Sequence
-from datetime import datetime
+from contextlib import suppress
+from datetime import datetime, timedelta
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -17,6 +19,7 @@ from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.due_records import Backfill, DueOutcome, DueRecord, Release
 from flowctl.model.networks.schedule import Overlap
 from flowctl.model.networks.stored_schedules import StoredSchedule
+from flowctl.planning.backfill_margins import margin_of
 from flowctl.planning.due_runs import first_run
 from flowctl.services.calls import due_outcomes, run_states
 from flowctl.services.control import Control
@@ -27,6 +30,8 @@ log = logging.getLogger(__name__)
 
 _MOST_HANDLED = 200
 """The due times of one backfill in a transaction, which delays the present due times."""
+_MEASURED = 5
+"""The recent runs of a backfill whose durations predict that of the next one."""
 
 
 class Releases:
@@ -67,28 +72,52 @@ class Releases:
         self.is_due = False
 
         released = 0
+        ended: set[str] = set()
         for backfill in backfills:
             stored = schedules.get(backfill.socket)
             if stored is None or (stored.schedule.period or "") != backfill.period:
                 store.backfills.finish([backfill.id])  # its due times no longer exist
                 continue
 
-            running = store.due_records.count_running(backfill.id)
+            free = backfill.at_once - (running := store.due_records.count_running(backfill.id))
             if backfill.released >= backfill.total:
                 if not running:
-                    store.backfills.finish([backfill.id])
-            elif running < backfill.at_once and self._may_release(backfill, stored, served):
-                released += self._release(backfill, stored, backfill.at_once - running, now)
+                    ended.add(backfill.id)
+            elif free > 0 and stored.socket in served and self._may_release(backfill, stored, now):
+                released += self._release(backfill, stored, free, now)
+
+        # Users reach the backfills of dependent tasks through the one that they have requested.
+        if ended := ended - {one.origin for one in backfills if one.id not in ended}:
+            store.backfills.finish(ended)
         return released
 
-    def _may_release(
-        self, backfill: Backfill, stored: StoredSchedule, served: Collection[QueueName]
-    ) -> bool:
-        if backfill.is_held(stored) or stored.socket not in served:
+    def _may_release(self, backfill: Backfill, stored: StoredSchedule, now: datetime) -> bool:
+        """Return whether further runs leave room for the regular runs of their schedule."""
+        if backfill.is_held(stored):
             return False
-        if stored.schedule.overlap is Overlap.ALLOW:
-            return True
-        return not run_states.holding_schedule(self._control, stored.fire_name)
+
+        margin = self._margin(backfill, stored)
+        if stored.check_at and timedelta() < stored.check_at - now < margin:
+            return False
+
+        is_exclusive = stored.schedule.overlap is not Overlap.ALLOW
+        if is_exclusive or timedelta() <= now - stored.handled_until < margin:
+            return not run_states.holding_schedule(self._control, stored.fire_name)
+        return True
+
+    def _margin(self, backfill: Backfill, stored: StoredSchedule) -> timedelta:
+        end = backfill.released
+        latest = self._times_of(backfill)[max(0, end - backfill.at_once - _MEASURED) : end]
+        if not latest or stored.check_at is None:
+            return timedelta()
+
+        # The due times of a backfill may be far apart, with many other records between them.
+        get = partial(self._control.store.due_records.get, backfill.socket)
+        records = filter(None, map(get, latest[:_MEASURED]))
+        own = [record for record in records if record.backfill_id == backfill.id]
+        with suppress(InvalidInput):  # `_release` reports it
+            return margin_of(own, stored.schedule, stored.check_at)
+        return timedelta()
 
     def _release(self, backfill: Backfill, stored: StoredSchedule, free: int, now: datetime) -> int:
         store = self._control.store
@@ -113,7 +142,7 @@ class Releases:
         self, backfill: Backfill, stored: StoredSchedule, free: int, now: datetime
     ) -> tuple[list[Release], int]:
         """Return runs for the free places, and the position of the backfill after them."""
-        is_dependent = backfill.id != backfill.origin
+        is_dependent = backfill.is_dependent
         others = self._unreleased(backfill) if is_dependent else {}
 
         runs: list[Release] = []
@@ -175,10 +204,11 @@ class Releases:
             messages = [message]
 
         if backfill.from_step and old and messages:
-            resumes = f"{old.run_id} {backfill.from_step}"
+            resumes = f"{old.run_of_step(backfill.from_step)} {backfill.from_step}"
             messages = [
                 replace(one, message=replace(one.message, resumes=resumes)) for one in messages
             ]
             # Its steps get the inputs of the former run, which are as outdated as they were.
-            record = replace(record, upstream=old.upstream)
+            kept = old.steps_before(backfill.from_step)
+            record = replace(record, upstream=old.upstream, steps=kept)
         return record, messages, old

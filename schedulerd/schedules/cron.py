@@ -126,6 +126,8 @@ class Cron:
 
     def _continue_records(self, now: datetime) -> int:
         """Record the outcomes of ended runs, start what has waited for them, and count that."""
+        if self._next_check or self._declared.has_any:
+            self._open.look_for_new()
         if self._open.is_due:
             self._dependents.note_ended(self._open.check())
             # The retention may have recorded further outcomes.
@@ -256,7 +258,7 @@ class Cron:
             self._runs.holding[name] = holding
 
     def _follow(self, model: CachedFlows, now: datetime) -> None:
-        """Take over a change of the desired state, a backfill, or the repair of a run."""
+        """Take over a change of the desired state, or of a backfill."""
         if self._declared.copy(model.sockets, now):
             self._latest = None
 

@@ -1,14 +1,18 @@
 """Copies the schedules that sockets declare into the table from which all schedules fire."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 from datetime import datetime
 
 from msgspec.structs import replace
 
+from flowctl.base.real_datetime import EPOCH
+from flowctl.errors import InvalidInput
 from flowctl.model.addresses import QueueName
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.stored_schedules import StoredSchedule
+from flowctl.planning import periods
 from flowctl.services.control import Control
 
 
@@ -19,6 +23,11 @@ class DeclaredSchedules:
         self._store = control.store
         self._term = term
         self._copied: dict[QueueName, tuple[Schedule, datetime]] | None = None
+
+    @property
+    def has_any(self) -> bool:
+        """Whether a socket declares a schedule."""
+        return bool(self._copied)
 
     def copy(self, sockets: Iterable[Socket], now: datetime) -> bool:
         """Write what has changed, and return whether anything has.
@@ -45,9 +54,20 @@ class DeclaredSchedules:
             for name, new in changed.items()
         ]
 
+        for name in with_period:
+            if name not in present or not present[name].schedule.period:
+                self._note_earlier_runs(name, changed[name][0], now)
+
         self._store.schedules.declare(rows, declared, term=self._term)
         self._copied = declared
         return True
+
+    def _note_earlier_runs(self, name: QueueName, schedule: Schedule, now: datetime) -> None:
+        """Keep a backfill from repeating what a task has done before it had a `period`."""
+        records = self._store.due_records
+        with suppress(InvalidInput):  # a time zone that this host does not know
+            covered = periods.covered_by(schedule, records.between(name, EPOCH, now))
+            records.add_unknown(name, covered, periods.RAN_WITHOUT_PERIOD)
 
     def _row(
         self, name: QueueName, schedule: Schedule, timed_at: datetime, old: StoredSchedule | None

@@ -1,6 +1,7 @@
 """Watches the runs of due times until their outcomes are recorded.
 
-Nothing is read while no such run is open. Whoever else opens one increases the revision.
+Workers and repairs open such runs too, and report that to nobody. So `look_for_new` reads one
+entry of an index in each regular check of the schedules.
 """
 
 from math import inf
@@ -35,6 +36,12 @@ class OpenDueRuns:
         self._changed_at = self._control.clock.monotonic()
         self._needs_round = bool(self._last)
         self.check_at = min(self.check_at, self._changed_at + _SHORTEST_PAUSE)
+
+    def look_for_new(self) -> None:
+        """Make a check due, if a run has begun while none was watched."""
+        if self.check_at == inf and self._control.store.due_records.running(limit=1):
+            self.expect()
+            self.hurry()
 
     def hurry(self) -> None:
         """Make a check due, if any run may be open."""

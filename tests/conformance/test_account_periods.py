@@ -19,6 +19,7 @@ from flowctl.planning.periods import parse_period
 from flowctl.services.calls import backfills, due_labels, period_sends
 from flowctl.services.control import Control, LazyBroker
 from flowctl.services.leader.flow_cache import FlowCache
+from flowctl.services.runs import tagged_deletions
 from schedulerd.schedules.cron import Cron
 from tests.servers.postgres import PostgresServer
 from tests.support import stores
@@ -83,6 +84,7 @@ def test_a_sent_period_fails_and_a_backfill_repeats_it(
         with pytest.raises(StateDenied):
             support.store.due_records.get(QUEUE, KEY, with_payloads=True)
 
+        tagged_deletions.erase_expired(leader, ("customer=17",), leader.clock.now())
         support.store.traffic.calls.delete_runs([run_id])
         record = team.owner.due_records.get(QUEUE, KEY, with_payloads=True)
         assert (record.outcome, record.result) == ("good", None)

@@ -1,7 +1,8 @@
 """`schedule`: manage the schedules of sockets."""
 
+import shlex
 import sys
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -11,10 +12,11 @@ from flowctl.cli.commands.show import list_kind
 from flowctl.cli.frame.completion import complete_socket
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import show_done
+from flowctl.cli.frame.output import emit, is_for_programs, show_done
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import address_of_queue
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.model.networks.stored_schedules import ALL_KEYS
 from flowctl.recipe.syntax.times import seconds
@@ -243,7 +245,7 @@ def _request_backfill(
     details = "".join(f"\n  {line}" for line in rebuild.details)
     if not is_dry:
         has_terminal = flags.is_interactive and sys.stdin.isatty()
-        if planned.due and (planned.again or has_terminal):
+        if rebuild.details and (planned.again or has_terminal):
             session.confirm(f"{planned.preview}{details}\nContinue?", yes=yes)
         rebuilds.submit(control, rebuild)
 
@@ -266,9 +268,12 @@ def _request_backfill(
             for one in rebuild.dependents
         ],
     }
-    sentence = (planned.preview if is_dry else planned.sentence) + details
-    show_done(flags, "schedule", planned.stored.name, sentence, document)
-    if planned.due and not is_dry:
+    if is_dry:
+        _show_answer(flags, planned.stored.name, planned.preview + details, document)
+        return
+
+    show_done(flags, "schedule", planned.stored.name, planned.sentence + details, document)
+    if planned.due:
         report_unserved(session, control, [planned.socket.queue])
 
 
@@ -277,17 +282,28 @@ def _show_backfills(flags: Flags, control: Control, address: str) -> None:
     found = backfills.progress(control, stored)
     rows = [
         {
+            "task": address_of_queue(one.backfill.socket),
             "status": one.status,
             "total": one.backfill.total,
             "released": one.backfill.released,
             "open": one.running,
+            "outcomes": dict(one.outcomes),
             "at_once": one.backfill.at_once,
         }
         for one in found
     ]
-    lines = [one.sentence for one in found] or ["no backfill is under way"]
-    sentence = "\n".join(f"{stored.name}: {line}" for line in lines)
-    show_done(flags, "schedule", stored.name, sentence, {"backfills": rows})
+    grid = f"flowctl periods {shlex.quote(stored.address)}"
+    lines = [one.sentence for one in found] or [f"no backfill is under way; see `{grid}`"]
+    text = "\n".join(f"{stored.name}: {line}" for line in lines)
+    _show_answer(flags, stored.name, text, {"backfills": rows})
+
+
+def _show_answer(flags: Flags, name: str, text: str, document: dict[str, Any]) -> None:
+    """Write the answer to a question; unlike the report of a change, it goes to stdout."""
+    if is_for_programs(flags):
+        show_done(flags, "schedule", name, text, document)
+    else:
+        emit(f"{text}\n")
 
 
 def _report(flags: Flags, name: str, sentence: str) -> None:

@@ -3,8 +3,10 @@
 from collections.abc import Sequence
 from datetime import datetime
 from enum import StrEnum
+from itertools import takewhile
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Outgoing
@@ -51,6 +53,8 @@ class StepOutcome(Struct, frozen=True, kw_only=True):
     calls: int = 1
     seconds: float = 0.0
     """The time for which their functions ran, without waiting."""
+    run_id: str = ""
+    """The earlier run that has these calls, if the latest one began at a later step."""
 
 
 class UpstreamRun(Struct, frozen=True, kw_only=True):
@@ -82,9 +86,22 @@ class DueRecord(Struct, frozen=True, kw_only=True):
     """The version of the network whose code ran the first call; 0 if unknown."""
     result: Value | None = None
     """That of a good period; read only on request."""
+    tag_digests: tuple[str, ...] = ()
+    """Those of the tags whose deletion erases the result and the reason; only written."""
     steps: tuple[StepOutcome, ...] = ()
     """In the order in which they began; written when the run ends."""
     upstream: tuple[UpstreamRun, ...] = ()
+
+    def run_of_step(self, socket: str) -> str:
+        """Return the run in which a step has last run."""
+        return (
+            next((step.run_id for step in self.steps if step.socket == socket), "") or self.run_id
+        )
+
+    def steps_before(self, socket: str) -> tuple[StepOutcome, ...]:
+        """Return the steps that a run keeps if it begins at a step."""
+        earlier = takewhile(lambda step: step.socket != socket, self.steps)
+        return tuple(replace(step, run_id=step.run_id or self.run_id) for step in earlier)
 
 
 Release = tuple[DueRecord, Sequence[Outgoing], DueRecord | None]
@@ -92,7 +109,7 @@ Release = tuple[DueRecord, Sequence[Outgoing], DueRecord | None]
 
 
 class Backfill(Struct, frozen=True, kw_only=True):
-    """A request to run past due times; it is deleted when the last of them has ended."""
+    """A request to run past due times; it is deleted when they and their dependents have ended."""
 
     id: str
     socket: QueueName
@@ -116,6 +133,11 @@ class Backfill(Struct, frozen=True, kw_only=True):
     def origin(self) -> str:
         """The ID of the backfill that a user has requested; that of a dependent task extends it."""
         return self.id.partition(".")[0]
+
+    @property
+    def is_dependent(self) -> bool:
+        """Whether it follows the backfill of a task that its own task needs."""
+        return self.id != self.origin
 
     def is_held(self, stored: StoredSchedule) -> bool:
         """Return whether its own pause or that of its schedule stops its releases."""

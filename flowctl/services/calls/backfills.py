@@ -43,6 +43,7 @@ _INSTANT = timedelta(microseconds=1)
 _LONGEST_GAP = timedelta(days=1500)
 """More than the time between two due times of any cron expression of a year."""
 _MONTH_LENGTH = len("2026-12")
+_DELETED = "its record was deleted"
 QUEUED = "queued"
 """Counts the due times that an earlier backfill or `catchup` is going to run."""
 
@@ -56,8 +57,10 @@ class BackfillPlan(Struct, frozen=True, kw_only=True):
     stored: StoredSchedule
     due: list[datetime]
     """The `due_at` of the records that get a run, oldest first."""
+    good: list[datetime]
+    """The same for those that stay good; the periods that need them may still lack a run."""
     running: Mapping[str, int]
-    """The numbers of these by their present outcome."""
+    """The numbers of those in `due` by their present outcome."""
     staying: Mapping[str, int]
     """The same for the other due times of the range, and those that are `QUEUED`."""
     continued: list[Backfill]
@@ -117,21 +120,29 @@ class Progress(Struct, frozen=True):
     """A backfill that has not ended."""
 
     backfill: Backfill
-    running: int
+    outcomes: Mapping[str, int]
+    """The numbers of its released due times by their present outcome."""
     status: str
     """`running`, `paused`, or `paused with its schedule`."""
+
+    @property
+    def running(self) -> int:
+        """The number of its open runs."""
+        return self.outcomes.get(DueOutcome.RUNNING, 0)
+
+    @property
+    def left(self) -> int:
+        """The number of its due times that the scheduler has not handled."""
+        return self.backfill.total - self.backfill.released
 
     @property
     def sentence(self) -> str:
         """Its state in one line."""
         backfill = self.backfill
-        subject = (
-            "" if backfill.id == backfill.origin else f" of {address_of_queue(backfill.socket)}"
-        )
-        return (
-            f"backfill{subject} {self.status}: {backfill.released - self.running:,} of "
-            f"{backfill.total:,} ended, {self.running:,} open, {backfill.at_once} at once"
-        )
+        subject = f" of {address_of_queue(backfill.socket)}" if backfill.is_dependent else ""
+        total = plural(backfill.total, backfill.period or "due time")
+        counts = _counted({**self.outcomes, "to start": self.left})
+        return f"backfill{subject} {self.status}: {total} ({counts}), {backfill.at_once} at once"
 
 
 def _counted(counts: Mapping[str, int]) -> str:
@@ -204,12 +215,7 @@ def _plan(
     store = control.store
     schedule = stored.schedule
     records = records_for(control, stored, times)
-    forgotten = store.scheduling.remembered_since(stored.fire_name)
-    earlier = {
-        due: backfill
-        for backfill in store.backfills.find(stored.fire_name)
-        for due in store.backfills.times(backfill.id)[backfill.released :]
-    }
+    earlier = store.backfills.unreleased(stored.fire_name)
     # The scheduler counts from the latest recorded time, and must find all those that it owes.
     is_caught_up = schedule.catchup is Catchup.ALL and not (schedule.paused or schedule.period)
 
@@ -221,8 +227,7 @@ def _plan(
     for time in times:
         record = records.get(time)
         key = record.due_at if record else time
-        absent = DueOutcome.UNKNOWN if forgotten and time < forgotten else DueOutcome.MISSING
-        outcome = record.outcome if record else absent
+        outcome = record.outcome if record else DueOutcome.MISSING
 
         backfill = earlier.get(key)
         if backfill and (backfill.is_held(stored) or options.at_once not in (0, backfill.at_once)):
@@ -242,6 +247,10 @@ def _plan(
         socket=socket,
         stored=stored,
         due=due,
+        good=sorted(
+            {one.due_at for one in records.values() if one.outcome is DueOutcome.GOOD}
+            - {*due, *earlier}
+        ),
         running=running,
         staying=staying,
         continued=list(continued.values()),
@@ -261,7 +270,10 @@ def _check_at_once(at_once: int) -> None:
 def records_for(
     control: Control, stored: StoredSchedule, times: Sequence[datetime]
 ) -> dict[datetime, DueRecord]:
-    """Return the record of each of these ascending times that has one, with its present outcome."""
+    """Return the record of each of these ascending times that has one, with its present outcome.
+
+    A time whose record may have been deleted gets one with an unknown outcome.
+    """
     if not times:
         return {}
     schedule = stored.schedule
@@ -273,9 +285,13 @@ def records_for(
     running = [record for record in records if record.outcome is DueOutcome.RUNNING]
     derived = {one.due_at: one for one in due_outcomes.with_outcomes(control, running)}
     by_key = {record.due_at: derived.get(record.due_at, record) for record in records}
-    if not may_have_moved:
-        return by_key
-    return records_by_time(schedule, around, map(_as_due_time(schedule), by_key.values()))
+    if may_have_moved:
+        by_key = records_by_time(schedule, around, map(_as_due_time(schedule), by_key.values()))
+
+    name = stored.fire_name
+    since = control.store.scheduling.remembered_since(name)
+    deleted = DueRecord(socket=name, due_at=times[0], outcome=DueOutcome.UNKNOWN, reason=_DELETED)
+    return {due: replace(deleted, due_at=due) for due in times if since and due < since} | by_key
 
 
 def _as_due_time(schedule: Schedule) -> Callable[[DueRecord], DueRecord]:
@@ -371,7 +387,7 @@ def submit(
     store = control.store
     stored = planned.stored
     control.may_write(Right.OPERATE, planned.socket.network)
-    if not (planned.due or planned.continued):
+    if not (planned.due or planned.continued or dependents):
         return None
     store.fleet.refuse_older_daemons("a backfill")
 
@@ -388,14 +404,15 @@ def submit(
         resumed_at=now,
     )
     arguments = [stored.name]
-    for option, due in zip(("--from", "--to"), planned.due[:1] + planned.due[-1:], strict=False):
+    times = planned.due or planned.good
+    for option, due in zip(("--from", "--to"), times[:1] + times[-1:], strict=False):
         arguments += [option, label_of(stored.schedule, due)]
 
     def work() -> tuple[None, Entry]:
         if continued := [earlier.id for earlier in _with_dependents(control, planned.continued)]:
             at_once = planned.at_once if planned.changes_at_once else 0
             store.backfills.pause(continued, paused=False, at_once=at_once)
-        if planned.due:
+        if planned.due or dependents:
             store.backfills.add(backfill, planned.due)
         for number, (task, following) in enumerate(dependents):
             keys = [period.key for period in following]
@@ -437,8 +454,16 @@ def progress(control: Control, stored: StoredSchedule) -> list[Progress]:
         is_held = backfill.socket == stored.fire_name and backfill.is_held(stored)
         return "paused with its schedule" if is_held else "running"
 
-    count = control.store.due_records.count_running
-    return [Progress(one, count(one.id), status_of(one)) for one in backfills_of(control, stored)]
+    found = backfills_of(control, stored)
+    return [Progress(one, _count_outcomes(control, one), status_of(one)) for one in found]
+
+
+def _count_outcomes(control: Control, backfill: Backfill) -> Counter[str]:
+    released = set(control.store.backfills.times(backfill.id)[: backfill.released])
+    if not released:
+        return Counter()
+    records = control.store.due_records.between(backfill.socket, min(released), max(released))
+    return Counter(record.outcome.value for record in records if record.due_at in released)
 
 
 def change(control: Control, address: str, action: Change, at_once: int = 0) -> str:
@@ -465,9 +490,11 @@ def change(control: Control, address: str, action: Change, at_once: int = 0) -> 
         else:
             store.backfills.pause(ids, paused=action == "pause", at_once=at_once)
 
-        left = sum(one.backfill.total - one.backfill.released for one in found)
+        left = sum(one.left for one in found if one.backfill.socket == stored.fire_name)
         done = {"pause": "paused", "resume": "resumed", "cancel": "cancelled"}[action]
         result = f"{stored.name}: backfill {done} with {left:,} left to start"
+        if others := sum(one.left for one in found) - left:
+            result += f", and {others:,} of dependent tasks"
         if running := sum(one.running for one in found):
             result += f"; {plural(running, 'open run')} will continue"
         return result, _entry(control, socket, [stored.name, f"--{action}"], result)

@@ -14,6 +14,7 @@ from flowctl.errors import NotFound, StateDenied
 from flowctl.model.addresses import network_of, processor_of, socket_of
 from flowctl.model.calls.calls import Call, own_failures
 from flowctl.model.calls.runs import RunState
+from flowctl.model.calls.tag_requests import digest
 from flowctl.model.cluster.due_records import DueOutcome, DueRecord
 from flowctl.model.ids import RunId
 from flowctl.model.networks.flow import Track
@@ -25,6 +26,7 @@ lazy from flowctl.services.records import retention
 PAGE = 200
 """Records whose runs are read together."""
 _LONGEST_REASON = 500
+_MOST_TAGS = 10_000
 _WITHOUT_RESULT = (CallStatus.FAILED, CallStatus.CANCELLED)
 _OF_CALL = {
     CallStatus.FINISHED: DueOutcome.GOOD,
@@ -52,7 +54,7 @@ def _pages(control: Control) -> Iterator[list[DueRecord]]:
 def record_ended(control: Control, records: Sequence[DueRecord]) -> list[DueRecord]:
     """Record the outcomes of those of these runs that have ended, and return their records."""
     ended = [
-        _with_details(control, record)
+        _with_tags(control, _with_details(control, record))
         for record in with_outcomes(control, records)
         if not record.outcome.is_open
     ]
@@ -171,6 +173,8 @@ def _with_details(control: Control, record: DueRecord, *, with_result: bool = Tr
     if first is not None:
         steps, ended_at = control.store.due_steps.of_call(first)
         ended_at = (ended_at or record.ended_at) if has_ended else None
+        kept = {step.socket: step for step in record.steps if step.run_id}
+        steps = tuple((kept | {step.socket: step for step in steps}).values())
         record = replace(record, version=first.version, steps=steps, ended_at=ended_at)
 
     if record.outcome in (DueOutcome.FAILED, DueOutcome.CANCELLED):
@@ -180,6 +184,21 @@ def _with_details(control: Control, record: DueRecord, *, with_result: bool = Tr
         with suppress(NotFound):
             return replace(record, result=calls.result(record.run_id))
     return record
+
+
+def _with_tags(control: Control, record: DueRecord) -> DueRecord:
+    """Add the tags by which a deletion finds what was copied from the calls.
+
+    The result of a run for several customers belongs to none of them, but a reason may quote one.
+    """
+    if record.result is None and not record.reason:
+        return record
+
+    first = next(iter(control.store.traffic.calls.find([record.run_id])), None)
+    run_id = first.run_id if first else record.run_id
+    stored = control.store.tags
+    tags = stored.of_run(run_id, _MOST_TAGS) if record.reason else stored.with_one_value(run_id)
+    return replace(record, tag_digests=tuple(digest(tag.name, tag.value) for tag in tags))
 
 
 def _reason(lost: Sequence[Call]) -> str:

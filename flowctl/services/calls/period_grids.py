@@ -134,7 +134,7 @@ def _due_times(
     name = stored.fire_name
     found = backfills.records_for(control, stored, times)
     records = [found.get(time) or period_inputs.missing(name, time, "") for time in times]
-    queued = reader.queued(name)
+    queued = control.store.backfills.unreleased(name)
     return [
         PeriodState(
             label=backfills.label_of(stored.schedule, time),

@@ -4,14 +4,13 @@ from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime
-from functools import cached_property
 
 from msgspec.structs import replace
 
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import StateDenied
 from flowctl.model.addresses import QueueName, reference_to, short_name_of
-from flowctl.model.cluster.due_records import Backfill, DueOutcome, DueRecord
+from flowctl.model.cluster.due_records import DueOutcome, DueRecord
 from flowctl.model.cluster.period_states import PeriodState, rebuilt_since
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.period_graph import PeriodGraph, task_name
@@ -63,25 +62,11 @@ class PeriodReader:
         present = (by_key.get(record.due_at, record) for record in records)
         return [replace(one, reason=one.reason or reasons.get(one.due_at, "")) for one in present]
 
-    def queued(self, task: QueueName) -> set[datetime]:
-        """Return the due times that the backfills of a task have not released yet."""
-        times = self._control.store.backfills.times
-        return {
-            due
-            for backfill in self._backfills
-            if backfill.socket == task
-            for due in times(backfill.id)[backfill.released :]
-        }
-
-    @cached_property
-    def _backfills(self) -> list[Backfill]:
-        return self._control.store.backfills.find()
-
     def _states(
         self, task: QueueName, selected: Sequence[Period], records: Sequence[DueRecord]
     ) -> list[PeriodState]:
         """Return states with what follows from `after`."""
-        queued = self.queued(task)
+        queued = self._control.store.backfills.unreleased(task)
         states = []
         for period, record, needed in zip(
             selected, records, self._needed(task, selected), strict=True
@@ -130,10 +115,12 @@ class PeriodReader:
         return replace(state, is_late=is_late, reason=reason)
 
     def _is_owed(self, task: QueueName, period: Period, state: PeriodState) -> bool:
-        """Return whether a period has a record, or was to be ready since its schedule began."""
+        """Return whether a period has an outcome, or was to be ready since its schedule began."""
         ready_at = ready_time(self.graph.schedules[task], period)
-        has_record = state.record.outcome is not DueOutcome.MISSING
-        return has_record or (ready_at is not None and ready_at >= self.sockets[task].timed_at)
+        outcome = state.record.outcome
+        if outcome is not DueOutcome.MISSING:
+            return outcome is not DueOutcome.UNKNOWN
+        return ready_at is not None and ready_at >= self.sockets[task].timed_at
 
     def _why_unstarted(self, task: QueueName, period: Period, state: PeriodState) -> str:
         outcome = state.record.outcome

@@ -4,8 +4,9 @@ Each dependent task gets a backfill of its own, whose ID begins with that of the
 scheduler releases a period of it after the periods that it needs.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
+from itertools import compress
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -16,6 +17,7 @@ from flowctl.model.addresses import QueueName, network_of, short_name_of
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.due_records import DueOutcome, DueRecord
+from flowctl.model.cluster.period_states import rebuilt_since
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.period_graph import PeriodGraph, task_name
 from flowctl.model.networks.periods import Period
@@ -60,11 +62,17 @@ class Rebuild(Struct, frozen=True, kw_only=True):
     @property
     def details(self) -> list[str]:
         """The lines that follow the sentence of its plan."""
+        dependents = [one.sentence for one in self.dependents]
         if not self.plan.due:
-            return []
+            return dependents
+
         step = self.plan.from_step and f"from the step {self.plan.from_step.rpartition('.')[2]}, "
-        former = f" (before: {first_of(self.former_code)})" if self.former_code else ""
-        return [f"{step}with {self.code}{former}", *(one.sentence for one in self.dependents)]
+        former = (
+            "unchanged"
+            if self.former_code == [self.code]
+            else f"before: {first_of(self.former_code)}"
+        )
+        return [f"{step}with {self.code}{f' ({former})' if self.former_code else ''}", *dependents]
 
 
 def prepare(control: Control, plan: BackfillPlan) -> Rebuild:
@@ -74,8 +82,9 @@ def prepare(control: Control, plan: BackfillPlan) -> Rebuild:
         InvalidInput: `from_step` names no step of the task.
         Refused: the inputs of that step are not stored for some period.
     """
+    dependents = _dependents(control, plan) if plan.stored.schedule.period else []
     if not plan.due:
-        return Rebuild(plan=plan)
+        return Rebuild(plan=plan, dependents=dependents)
 
     network = plan.socket.network
     stored = control.store.due_records.between(plan.stored.fire_name, min(plan.due), max(plan.due))
@@ -90,7 +99,7 @@ def prepare(control: Control, plan: BackfillPlan) -> Rebuild:
         plan=plan,
         code=_code_of(control, network),
         former_code=[f"{network}@{version}" for version in versions],
-        dependents=_dependents(control, plan) if plan.stored.schedule.period else [],
+        dependents=dependents,
     )
 
 
@@ -135,7 +144,8 @@ def _check_inputs(
     lacking = []
     for due in plan.due:
         record = records.get(due)
-        if not (record and record.run_id and _has_inputs(control, plan, record.run_id)):
+        run_id = record.run_of_step(plan.from_step) if record else ""
+        if not (run_id and _has_inputs(control, plan, run_id)):
             lacking.append(backfills.label_of(plan.stored.schedule, due))
     if lacking:
         raise Refused(
@@ -167,15 +177,17 @@ def _dependents(control: Control, plan: BackfillPlan) -> list[DependentRuns]:
     graph = period_inputs.read_graph(control)
     first = plan.socket.queue
     zone = zone_of(plan.stored.schedule)
-    planned = {first: [Period.of_key(key, zone) for key in plan.due]}
+    planned = {first: set(plan.due)}
+    in_range = {first: [Period.of_key(key, zone) for key in (*plan.due, *plan.good)]}
 
     dependents = []
     for task in graph.downstream(first):
-        if not (affected := _affected(control, graph, task, planned)):
+        in_range[task] = _due_after(control, graph, task, in_range)
+        if not (affected := _affected(control, graph, task, in_range[task], planned)):
             continue
         obstacle = _obstacle(control, graph, task)
         if not obstacle:
-            planned[task] = affected
+            planned[task] = {period.key for period in affected}
         code = _code_of(control, network_of(task))
         name = task_name(task, first)
         dependents.append(
@@ -184,42 +196,72 @@ def _dependents(control: Control, plan: BackfillPlan) -> list[DependentRuns]:
     return dependents
 
 
-def _affected(
+def _due_after(
     control: Control,
     graph: PeriodGraph,
     task: QueueName,
-    planned: Mapping[QueueName, Sequence[Period]],
+    given: Mapping[QueueName, Sequence[Period]],
 ) -> list[Period]:
-    """Return the due periods of a task that need planned ones, and have run or then can."""
+    """Return the due periods of a task that need one of the given periods, oldest first."""
     schedule = graph.schedules[task]
     now = control.clock.now()
     touched = {
         one.key: one
         for other in filter(None, graph.upstream[task])
-        for period in planned.get(other, ())
+        for period in given.get(other, ())
         for one in period_inputs.related(period, schedule)
     }
     if not touched:
         return []
 
     first, last = touched[min(touched)], touched[max(touched)]
-    run = (one for one in periods.periods_between(schedule, first.start, last.start))
-    due = [one for one in run if one.key in touched and periods.due_of(schedule, one) <= now]
+    run = periods.periods_between(schedule, first.start, last.start)
+    return [one for one in run if one.key in touched and periods.due_of(schedule, one) <= now]
 
-    lacking: set[datetime] = set()
+
+def _affected(
+    control: Control,
+    graph: PeriodGraph,
+    task: QueueName,
+    due: Sequence[Period],
+    planned: Mapping[QueueName, Collection[datetime]],
+) -> list[Period]:
+    """Return those of some periods of a task that run with a backfill.
+
+    These need a planned period, and have run or then can. Or they lack a run with the present
+    results, as after a cancelled backfill.
+    """
+    queued = control.store.backfills.unreleased(task)
+
+    def is_planned(record: DueRecord) -> bool:
+        return record.due_at in planned.get(record.socket, ())
+
+    def runs(record: DueRecord, needed: Sequence[DueRecord]) -> bool:
+        is_good = record.outcome is DueOutcome.GOOD
+        if any(map(is_planned, needed)):
+            return is_good or all(is_planned(one) or not one.outcome.needs_run for one in needed)
+
+        if record.due_at in queued or any(one.outcome is not DueOutcome.GOOD for one in needed):
+            return False
+        return bool(rebuilt_since(record, needed)) if is_good else record.outcome.needs_run
+
+    records = period_inputs.records_of(control, task, due)
+    needs = _needed_records(control, graph, task, due)
+    return list(compress(due, map(runs, records, needs, strict=True)))
+
+
+def _needed_records(
+    control: Control, graph: PeriodGraph, task: QueueName, due: Sequence[Period]
+) -> list[list[DueRecord]]:
+    """Return the records that each period needs, with one read for each task."""
+    needs: list[list[DueRecord]] = [[] for _ in due]
     for other in filter(None, graph.upstream[task]):
-        groups = {one.key: period_inputs.related(one, graph.schedules[other]) for one in due}
-        needed = list({one.key: one for group in groups.values() for one in group}.values())
-        records = period_inputs.records_of(control, other, needed)
-        coming = {one.due_at for one in records if not one.outcome.needs_run}
-        coming |= {period.key for period in planned.get(other, ())}
-        lacking |= {key for key, group in groups.items() if any(p.key not in coming for p in group)}
-
-    return [
-        period
-        for period, record in zip(due, period_inputs.records_of(control, task, due), strict=True)
-        if record.outcome is DueOutcome.GOOD or period.key not in lacking
-    ]
+        groups = [period_inputs.related(one, graph.schedules[other]) for one in due]
+        distinct = list({one.key: one for group in groups for one in group}.values())
+        by_key = {one.due_at: one for one in period_inputs.records_of(control, other, distinct)}
+        for records, group in zip(needs, groups, strict=True):
+            records += (by_key[period.key] for period in group)
+    return needs
 
 
 def _obstacle(control: Control, graph: PeriodGraph, task: QueueName) -> str:

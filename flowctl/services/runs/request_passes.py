@@ -129,6 +129,8 @@ class RequestPasses:
                 others = [match for match in earlier if match.run_id != request.spared_run]
                 is_last &= _delete(control, request, others, cancelled)
 
+        if request.action is TagAction.DELETE:
+            tagged_deletions.erase_expired(control, request.selector, request.at)
         if is_last or self._age(request) > _LONGEST_LIFE:
             requests.finish(request)
             self._timers_read_at.pop(request.id, None)

@@ -8,6 +8,7 @@ may still contain the data.
 
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import datetime
 
 from msgspec import Struct
 
@@ -20,7 +21,7 @@ from flowctl.model.calls.calls import Call, own_failures
 from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.calls.canvas import Canvas
 from flowctl.model.calls.runs import RunState, RunStatus
-from flowctl.model.calls.tag_requests import TagAction, check_selector
+from flowctl.model.calls.tag_requests import TagAction, check_selector, digest
 from flowctl.model.calls.tags import Match, Selector, Tag, split_term
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import RunId
@@ -253,6 +254,7 @@ def carry_out(control: Control, deletion: TaggedDeletion) -> DeletedCalls:
 def _erase_now(control: Control, deletion: TaggedDeletion) -> tuple[int, list[RunId]]:
     selector = deletion.selector
     request = tag_requests.stored(control, TagAction.DELETE, selector, force=deletion.is_forced)
+    erase_expired(control, selector, control.clock.now())
     if not deletion.ended:
         with request:
             return 0, []
@@ -304,6 +306,13 @@ def erase(
         planned = _ids_of(ended)
         count += len(planned) - len(traffic.calls.find(planned))
     return count, reopened
+
+
+def erase_expired(control: Control, selector: Selector, before: datetime) -> None:
+    """Erase what the records of due times have kept of earlier runs whose calls have expired."""
+    digests = [digest(*split_term(term)) for term in selector]
+    for network in [scope(control)] if scope(control) else control.limits() or [""]:
+        control.store.due_records.erase_tagged(network, digests, before)
 
 
 def _warn_of_schedules(control: Control, selector: Selector) -> None:

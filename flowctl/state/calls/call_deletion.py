@@ -134,9 +134,8 @@ class CallDeletion(Repository):
             # The message of a call that no worker has ended may still be queued.
             forget_cancelled(database, [row[:3] for row in rows if not row.is_unrun])
         if not self._is_retention:
-            due_repairs.erase_payloads(
-                database, {id_ for row in rows for id_ in (row.id, row.run_id)}
-            )
+            ids, run_ids = {row.id for row in rows}, {row.run_id for row in rows}
+            due_repairs.erase_payloads(database, ids, run_ids)
         patterns = _delete_canvases(database, rows) if used.intersection(_OF_CANVASES) else []
         deleted = _delete_records(database, [*rows, *patterns], used)
         return _Step(deleted, is_last=len(rows) < limit or not deleted)

@@ -1,12 +1,14 @@
 """Lets the records of due times follow repairs and deletions of their runs, in one transaction."""
 
 from collections.abc import Collection, Mapping
+from typing import Any
 
 from flowctl.state.db.bulk_sql import insert_new, look_up
 from flowctl.state.db.database import Database
-from flowctl.state.db.rows import bump_revision, update
+from flowctl.state.db.rows import update
 from flowctl.state.db.traffic_tables import IS_UNFINISHED, FireRow
 
+ERASED: dict[str, Any] = {"result": None, "result_type": "", "reason": "", "tag_digests": ""}
 _RECORD = "SELECT call_id FROM fire WHERE call_id = {0}"
 _OF_STEPS = f"""SELECT id FROM call WHERE run_id = {{0}} AND {IS_UNFINISHED}
 AND EXISTS (SELECT 1 FROM fire WHERE call_id = call.id)"""
@@ -22,9 +24,6 @@ def reopen(database: Database, run_ids: Collection[str], replays: Mapping[str, s
     """
     found = look_up(database, _RECORD, [(id_,) for id_ in sorted({*run_ids, *replays})])
     found = sorted({*found, *look_up(database, _OF_STEPS, [(id_,) for id_ in sorted(run_ids)])})
-    if found:
-        bump_revision(database)  # wakes the scheduler
-
     for (run_id,) in found:
         if run_id in replays:
             keep_former(database, run_id)
@@ -32,11 +31,11 @@ def reopen(database: Database, run_ids: Collection[str], replays: Mapping[str, s
         update(database, FireRow, [FireRow.call_id == run_id], call_id=latest, outcome="")
 
 
-def erase_payloads(database: Database, run_ids: Collection[str]) -> None:
-    """Delete the results and reasons that were copied from calls which a user deletes."""
-    for (run_id,) in look_up(database, _RECORD, [(id_,) for id_ in sorted(run_ids)]):
-        is_same = [FireRow.call_id == run_id]
-        update(database, FireRow, is_same, result=None, result_type="", reason="")
+def erase_payloads(database: Database, call_ids: Collection[str], run_ids: Collection[str]) -> None:
+    """Delete what was copied from calls that a user deletes; a reason may quote any of its run."""
+    for (id_,) in look_up(database, _RECORD, [(id_,) for id_ in sorted({*call_ids, *run_ids})]):
+        erased = ERASED if id_ in call_ids else {"reason": ""}
+        update(database, FireRow, [FireRow.call_id == id_], **erased)
 
 
 def keep_former(database: Database, run_id: str) -> None:

@@ -1442,11 +1442,11 @@ FIRE = Declaration(
     table=traffic_tables.FireRow,
     network=InFullName("socket"),
     names={"socket": Name.FULL_SOCKET},
-    payloads=Payloads(("result", "reason")),
+    payloads=Payloads(("result", "reason", "tag_digests")),
     rights=Rights(
         writes={
             # A repair reopens the record, and a deletion of calls erases its payloads.
-            "send": "UPDATE (call_id, outcome, result, result_type, reason), DELETE",
+            "send": "UPDATE (call_id, outcome, result, result_type, reason, tag_digests), DELETE",
             "operate": "INSERT, UPDATE",
             "develop": "UPDATE, DELETE",
             "administer": "UPDATE, DELETE",  # outcomes are recorded before calls are deleted

@@ -518,6 +518,7 @@ class FireRow(Table):
     result_type = TextField()
     steps = JsonColumn(tuple[StepOutcome, ...])
     upstream = JsonColumn(tuple[UpstreamRun, ...])
+    tag_digests = TextField()
     alert_until = TimeColumn(null=True)
     follows_gap = BooleanField()
 

@@ -41,6 +41,10 @@ class Backfills(Repository):
         rows = select(self.database, [Row.times], Row.id == id_)
         return [moment(due) for (times,) in rows for due in times]
 
+    def unreleased(self, name: QueueName) -> dict[datetime, Backfill]:
+        """Return the due times of a schedule that a backfill has yet to release, each with that."""
+        return {due: one for one in self.find(name) for due in self.times(one.id)[one.released :]}
+
     @writing
     def pause(self, ids: Collection[str], *, paused: bool, at_once: int = 0) -> None:
         """Pause or resume backfills; `at_once` replaces their limit."""
@@ -55,7 +59,7 @@ class Backfills(Repository):
         """Delete backfills; their released runs continue."""
         bump_revision(self.database)
         self.finish(ids)
-        DueRecords(self.database).unblock(ids, "its backfill was cancelled")
+        DueRecords(self.database).disown(ids)
 
     @writing
     def finish(self, ids: Collection[str]) -> None:

@@ -11,18 +11,19 @@ from typing import Any
 
 from peewee import SQL
 
-from flowctl.model.addresses import QueueName
+from flowctl.model.addresses import QueueName, prefix_end, queue_prefix
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.due_records import DueOutcome, DueRecord
 from flowctl.model.ids import CallId
+from flowctl.model.networks.periods import Period
 from flowctl.model.networks.stored_schedules import id_in
-from flowctl.state.calls.due_repairs import keep_former
+from flowctl.state.calls.due_repairs import ERASED, keep_former
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks, insert_new
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import among, bump_revision, check_term, count, select, update
+from flowctl.state.db.rows import among, check_term, count, select, update
 from flowctl.state.db.traffic_tables import FireRow as Row
 from flowctl.state.db.traffic_tables import FormerRunRow
 lazy from flowctl.state.calls import redone_failures, run_rows
@@ -154,17 +155,24 @@ class DueRecords(Repository):
         self, new: DueRecord, queue: QueueName, received: Message, *, replaces: DueRecord | None
     ) -> bool:
         """Do the same as `start` for a message that a worker has received."""
-        bump_revision(self.database)  # wakes the scheduler, which watches the run
         if not self.start(new, [], replaces=replaces):
             return False
         run_rows.open_received(self.database, queue, received)
         return True
 
     @writing
-    def unblock(self, backfill_ids: Collection[str], reason: str) -> None:
-        """Skip the periods of these backfills that wait for those of `after`."""
+    def disown(self, backfill_ids: Collection[str]) -> None:
+        """Let the blocked periods of these backfills wait as regular ones do."""
         where = [_IS_BLOCKED, among(self.database, Row.backfill_id, backfill_ids)]
-        update(self.database, Row, where, outcome="", reason=reason)
+        update(self.database, Row, where, backfill_id="")
+
+    @writing
+    def add_unknown(self, name: QueueName, periods: Collection[Period], reason: str) -> None:
+        """Give those of these periods that have no record one with an unknown outcome."""
+        names = ("socket", "due_at", "call_id", "period", "outcome", "reason")
+        unknown = DueOutcome.UNKNOWN.value
+        rows = [(name, micros(one.key), "", one.label, unknown, reason) for one in periods]
+        insert_new(self.database, "fire", names, rows)
 
     @writing
     def end(self, records: Sequence[DueRecord]) -> None:
@@ -172,6 +180,16 @@ class DueRecords(Repository):
         for record in records:
             is_same = Row.socket == record.socket, Row.due_at == record.due_at
             update(self.database, Row, [*is_same, Row.call_id == record.run_id], **_end_of(record))
+
+    @writing
+    def erase_tagged(self, network: str, digests: Collection[str], before: datetime) -> int:
+        """Erase the results and reasons of expired runs with all these tags; count the records."""
+        where = [Row.sent_at < before, *(Row.tag_digests.contains(one) for one in digests)]
+        where.append(SQL("NOT EXISTS (SELECT 1 FROM call WHERE call.id = fire.call_id)"))
+        if network:
+            prefix = queue_prefix(network)
+            where += [Row.socket >= prefix, Row.socket < prefix_end(prefix)]
+        return update(self.database, Row, where, **ERASED)
 
     def _load(
         self,
@@ -215,5 +233,6 @@ def _end_of(record: DueRecord) -> dict[str, Any]:
         "version": record.version,
         "result": record.result and record.result.body,
         "result_type": record.result.content_type if record.result else "",
+        "tag_digests": " ".join(record.tag_digests),
         "steps": record.steps,
     }

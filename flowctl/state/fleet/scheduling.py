@@ -43,7 +43,10 @@ from flowctl.state.db.traffic_tables import FireRow, LeaseRow, SampleRow
 from flowctl.state.fleet.due_records import DueRecords
 
 KEPT_RUNS = 30_000
-"""Due times of each socket that are kept at any age; its periods are never deleted."""
+"""Runs of each socket that are kept at any age, and as many earlier ones that were not good.
+
+Its periods are never deleted.
+"""
 KEPT_RUNS_OF_KEY = 400
 """The same for a run-time schedule, which also keeps all due times of the last day."""
 _TRIM_EVERY = 16
@@ -61,6 +64,7 @@ DO UPDATE SET call_id = excluded.call_id, sent_at = excluded.sent_at,
 waiting_since = excluded.waiting_since, outcome = excluded.outcome, reason = excluded.reason
 WHERE fire.waiting_since IS NOT NULL"""
 _HAS_NO_PERIOD = FireRow.period == ""
+_IS_LOST = FireRow.outcome.in_([DueOutcome.FAILED.value, DueOutcome.CANCELLED.value])
 _FOLLOWS_GAP = SQL("follows_gap")
 
 
@@ -267,18 +271,30 @@ class Scheduling(Repository):
         self._forget_older(name, KEPT_RUNS_OF_KEY, before)
 
     def _forget_older(self, name: QueueName, kept: int, before: datetime) -> int:
-        """Delete the old due times before the last `kept` runs, and mark where records begin."""
-        ran = FireRow.socket == name, FireRow.call_id != ""
-        newest = [FireRow.due_at.desc()]
-        rows = select(self.database, [FireRow.due_at], *ran, order=newest, limit=1, offset=kept - 1)
-        if not rows:
+        """Delete the old due times before the last `kept` runs, and mark where records begin.
+
+        Of these, the last `kept` that have failed or were cancelled stay, for a backfill.
+        """
+        is_own = FireRow.socket == name
+        oldest = self._nth_latest(kept, is_own, FireRow.call_id != "")
+        if oldest is None:
             return 0
 
-        older = FireRow.socket == name, FireRow.due_at < rows[0][0]
-        if deleted := delete(self.database, FireRow, *older, *_is_old(before)):
-            is_oldest = [FireRow.socket == name, FireRow.due_at == rows[0][0]]
-            update(self.database, FireRow, is_oldest, follows_gap=True)
+        older = is_own, FireRow.due_at < oldest
+        is_forgotten = ~_IS_LOST
+        if oldest_lost := self._nth_latest(kept, *older, _IS_LOST):
+            is_forgotten |= FireRow.due_at < oldest_lost
+
+        if deleted := delete(self.database, FireRow, *older, is_forgotten, *_is_old(before)):
+            update(self.database, FireRow, [is_own, FireRow.due_at == oldest], follows_gap=True)
         return deleted
+
+    def _nth_latest(self, number: int, *where: Any) -> datetime | None:
+        newest = [FireRow.due_at.desc()]
+        rows = select(
+            self.database, [FireRow.due_at], *where, order=newest, limit=1, offset=number - 1
+        )
+        return rows[0][0] if rows else None
 
     def _first(self, fire: Fire) -> bool:
         """Record a due time; return False if it was recorded before and does not wait."""

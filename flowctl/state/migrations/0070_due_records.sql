@@ -10,6 +10,8 @@ ALTER TABLE fire ADD COLUMN result ${blob};
 ALTER TABLE fire ADD COLUMN result_type ${text} NOT NULL DEFAULT '';
 ALTER TABLE fire ADD COLUMN steps ${text} NOT NULL DEFAULT '[]';
 ALTER TABLE fire ADD COLUMN upstream ${text} NOT NULL DEFAULT '[]';
+-- The digests of the tags by which a deletion finds the result or the reason after the calls have expired.
+ALTER TABLE fire ADD COLUMN tag_digests ${text} NOT NULL DEFAULT '';
 -- Until then, a skipped due time raises an alert.
 ALTER TABLE fire ADD COLUMN alert_until BIGINT;
 -- Earlier due times were deleted. Earlier releases kept 1,000 of a socket, and 100 of a run-time schedule.

@@ -13,7 +13,7 @@ from flowctl.errors import InvalidInput, Refused
 from flowctl.features.monitoring.jobs.late_periods import LatePeriodMeter
 from flowctl.features.monitoring.services import why_period
 from flowctl.model.cluster.alerts import Alert
-from flowctl.services.calls import backfills, rebuilds
+from flowctl.services.calls import backfills, rebuilds, schedules
 from flowctl.services.leader.flow_cache import FlowCache
 from tests.support.nightly import Pipeline, day, once
 
@@ -66,7 +66,7 @@ def test_a_repeat_rebuilds_each_dependent_period_once_and_no_other(night) -> Non
     (night.files.folder / "fixed").touch()
 
     assert preview(night, 5, 8, again=True).details == [
-        "with sales@1 (before: sales@1)",
+        "with sales@1 (unchanged)",
         "then forecast/train, 4 days (2025-02-08 to 2025-02-11), with forecast@1",
         "then weekly, 2 weeks (2025-02-03, 2025-02-10), with sales@1",
         "then forecast/review, 1 month (2025-02), with forecast@1",
@@ -232,3 +232,57 @@ processors:
         days = [1, 2, 3, 4, 5, 6, 7]
         assert local.results("report.weekly") == [days]
         assert local.results("program.echo") == [{"period": "2025-12-01", "results": [days, days]}]
+
+
+def test_a_repeated_backfill_runs_the_dependents_that_an_earlier_one_has_left(night) -> None:
+    night.local.backfill(night.sales.daily, day(0), day(6))
+    night.files.clear()
+
+    # This is what a cancellation leaves: the day has run again, and its dependents have not.
+    backfills.submit(night.control, preview(night, 2, 2, again=True).plan)
+    night.local.advance("1s")
+    assert preview(night, 0, 6).details == [
+        "then forecast/train, 1 day (2025-02-05), with forecast@1",
+        "then weekly, 1 week (2025-02-03), with sales@1",
+    ]
+    night.local.backfill(night.sales.daily, day(0), day(6))
+    ran = [night.files.ran(task) for task in ("daily", "train", "weekly")]
+    assert ran == [once(2), once(2), once(0)]
+    assert preview(night, 0, 6).details == []
+
+
+def test_a_cancelled_backfill_leaves_no_hole_behind_its_open_runs(night) -> None:
+    (late := night.files.folder / f"late-{day(0)}").touch()
+    (broken := night.files.folder / f"broken-{day(1)}").touch()
+    night.local.backfill(night.sales.daily, day(1), day(1))
+    assert night.local.failures()
+    broken.unlink()
+    (night.files.folder / f"late-{day(1)}").touch()
+    night.local.backfill(night.sales.daily, day(0), day(2))
+
+    _, stored = schedules.find(night.control, "sales/daily")
+    assert [one.sentence for one in backfills.progress(night.control, stored)] == [
+        "backfill running: 3 days (2 running, 1 good, 0 to start), 3 at once",
+        "backfill of forecast/tasks.train running: 3 days (3 to start), 3 at once",
+    ]
+    report = backfills.change(night.control, "sales/daily", "cancel")
+    assert "0 left to start, and 3 of dependent tasks; 2 open runs" in report
+
+    late.unlink()
+    (night.files.folder / f"late-{day(1)}").unlink()
+    night.local.advance("1h")
+    assert night.files.ran("train") == once(0, 1)
+    night.local.backfill(night.sales.daily, day(0), day(2))
+    assert night.files.ran("train") == once(0, 1, 2)
+
+
+def test_a_repeat_can_begin_at_a_step_that_the_previous_repeat_has_omitted(night) -> None:
+    night.local.backfill(night.sales.daily, day(0), day(0))
+    for step in ("publish", "publish", "clean"):
+        night.local.backfill(night.sales.daily, day(0), day(0), again=True, from_step=step)
+        [state] = night.local.periods(night.sales.daily, day(0), day(0))
+        names = [one.socket.removeprefix("tasks.") for one in state.steps]
+        assert (state.state, names) == ("good", ["daily", "arrived", "clean", "publish"])
+
+    counts = [night.files.ran(task).total() for task in ("arrived", "clean-a", "publish")]
+    assert counts == [1, 2, 4]

@@ -11,6 +11,7 @@ import pytest
 from flowctl import CallFailed, LocalFlow
 from flowctl.authoring.apps import recipe_of_app
 from flowctl.errors import InvalidInput, RecipeError
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.services.calls import backfills, due_labels
 from flowctl.services.records import retention
 from tests.support.projects import write
@@ -192,9 +193,7 @@ def test_a_task_that_sends_a_good_period_starts_nothing(sales, local):
     assert (sales.ledger, local.failures()) == ([DAY], [])
 
 
-@pytest.mark.parametrize(
-    "plug", ["a.ask -> a.tick", "{from: a.ask, to: a.tick, argument: day}"]
-)
+@pytest.mark.parametrize("plug", ["a.ask -> a.tick", "{from: a.ask, to: a.tick, argument: day}"])
 def test_plugs_get_the_result_of_a_period_once(local, tmp_path, plug):
     code = "def ask(day): return day\\ndef tick(day): return 7\\ndef note(total): return total"
     sockets = "ask: {}, tick: {period: day, paused: true}, note: {}"
@@ -287,3 +286,25 @@ def test_a_recipe_is_checked(local, tmp_path, keys, message):
     with pytest.raises(RecipeError) as raised:
         local.load(file)
     assert message in str(raised.value.problems)
+
+
+def test_a_deletion_by_tags_reaches_the_results_whose_calls_have_expired(sales, local):
+    local.load(sales.app, schedules=[])
+    for number in (17, 18):
+        sales.daily.options(tags={"customer": number}).call(DAY.replace(day=number))
+    local.advance("30d")
+    retention.collect(local._control, retention.ages(local._control))
+
+    sales.app.delete_calls({"customer": 17})
+    erased, other = records(local, "daily")
+    assert (erased.outcome, erased.result, other.result.body) == ("good", None, b"18")
+    with pytest.raises(CallFailed, match="its result is not stored"):
+        sales.daily.call(DAY.replace(day=17))
+
+
+def test_the_deletion_of_one_step_leaves_the_result_of_its_period(sales, local):
+    local.load(sales.app, schedules=[])
+    sales.daily.call(DAY)
+    local.advance("1s")
+    assert local._control.store.traffic.calls.delete(CallFilter(socket="tasks.clean")) == 1
+    assert records(local, "daily")[0].result.body == b"26"

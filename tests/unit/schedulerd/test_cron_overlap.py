@@ -10,6 +10,8 @@ from flowctl.errors import Denied, InvalidInput, NotFound, Refused
 from flowctl.features.monitoring.jobs.skipped_times import skipped_readings
 from flowctl.features.monitoring.services import checks
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.messages import Message
+from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Role, Token
 from flowctl.model.cluster.reports import Fire
 from flowctl.model.networks.flow import SocketSpec
@@ -18,7 +20,7 @@ from flowctl.model.networks.schedule import Catchup, Overlap, PeriodSize, Schedu
 from flowctl.model.states import CallStatus
 from flowctl.planning.placement import plan
 from flowctl.services import change_log
-from flowctl.services.calls import backfills, due_outcomes, schedules
+from flowctl.services.calls import backfills, due_outcomes, period_grids, period_sends, schedules
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
@@ -67,7 +69,8 @@ class Floor:
             call = stores.call(call_id, run_id=run_id, status=status, finished_at=None, **fields)
             self.control.store.traffic.recorder.begin([call])
         else:
-            outcome = stores.finished_commit(call_id, run_id=run_id, status=status)
+            ended = {"status": status, "finished_at": self.clock.now()}
+            outcome = stores.finished_commit(call_id, run_id=run_id, **ended)
             self.control.store.traffic.recorder.commit([outcome])
 
     def dues(self):
@@ -347,13 +350,13 @@ def test_a_long_backfill_holds_only_its_open_runs(plain):
 
 
 @pytest.mark.slow
-def test_nothing_is_read_once_all_runs_have_ended(plain, monkeypatch):
+def test_no_run_and_no_backfill_is_read_once_all_runs_have_ended(plain, monkeypatch):
     plain.schedule(cron="@daily")
     plain.backfill("2026-03-01", "2026-03-01")
     plain.after(1)
     plain.take()
     plain.after(1)
-    monkeypatch.delattr("flowctl.state.fleet.due_records.DueRecords.running")
+    monkeypatch.delattr("flowctl.services.calls.due_outcomes.record_ended")
     monkeypatch.delattr("flowctl.state.fleet.backfills.Backfills.find")
     assert (plain.after(60), plain.rest()) == (0, LONGEST)
 
@@ -526,3 +529,65 @@ def test_status_names_the_times_that_the_default_catchup_left_out(plain, fields,
     assert len(plain.notices()) == count
     plain.after(3601)
     assert not plain.notices()
+
+
+def test_an_old_due_time_that_has_failed_stays_on_record(plain, monkeypatch):
+    monkeypatch.setattr("flowctl.state.fleet.scheduling.KEPT_RUNS", 2)
+    plain.schedule(cron="@daily")
+    plain.backfill("2026-03-01", "2026-03-06", at_once=6)
+    plain.after(1)
+    for number, message in enumerate(plain.control.broker.peek(QUEUE, limit=6)):
+        status = CallStatus.FINISHED if number == 2 else CallStatus.CANCELLED
+        plain.record(message.id, message.run_id, status)
+    plain.after(LONGEST)
+
+    plain.control.store.scheduling.expire(plain.clock.now() + timedelta(days=1))
+    grid = period_grids.read(plain.control, SOCKET, "2026-03-01", "2026-03-06")
+    states = [state.state for state in grid.periods]
+    assert states == ["unknown", "cancelled", "unknown", "cancelled", "cancelled", "cancelled"]
+    assert [due.day for due in plain.backfill("2026-03-01", "2026-03-06").due] == [2, 4, 5, 6]
+
+
+def test_a_new_period_does_not_repeat_the_days_of_earlier_runs(floor):
+    floor.schedule(cron="30 2 * * *")
+    for status in (CallStatus.FINISHED, CallStatus.CANCELLED, CallStatus.FINISHED):
+        floor.after(86400)
+        floor.take(status)
+    floor.after(LONGEST)
+
+    floor.schedule(cron="0 14 * * *", period=PeriodSize.DAY, ready_by="01:00")
+    floor.after(3 * 3600)
+    assert floor.take() == []
+    grid = period_grids.read(floor.control, SOCKET, "2026-03-09")
+    assert [state.state for state in grid.periods] == ["missing", "unknown", "missing", "unknown"]
+    assert not any(state.is_late for state in grid.periods)
+    assert floor.backfill("2026-03-10").labels == ["2026-03-11"]
+
+
+def test_a_backfill_of_long_runs_leaves_the_executors_to_the_regular_run(floor):
+    floor.schedule(cron="0 13 * * *")
+    floor.backfill("2026-03-01", "2026-03-09", at_once=1)
+    assert floor.after(0) == 1
+    for is_early in (1, 1, 0):  # at 12:16, 12:32 and 12:48
+        floor.after(16 * 60)
+        floor.take()
+        assert floor.after(LONGEST) == is_early
+
+    assert floor.after(12 * 60) == 1
+    (regular,) = floor.take(CallStatus.RUNNING)
+    assert (regular.scheduled, floor.after(60)) == (True, 0)
+    floor.record(regular.id, regular.run_id)
+    assert floor.after(LONGEST) == 1
+
+
+def test_the_send_of_a_period_is_noticed_without_a_change_of_the_desired_state(plain):
+    plain.schedule(period=PeriodSize.DAY, paused=True)
+    plain.after(LONGEST)
+    flows = FlowCache(plain.control)
+    before = flows.revision()
+
+    socket, _ = schedules.find(plain.control, SOCKET)
+    period_sends.claim(plain.control, socket, Message.first("sent", Value(b'"2026-03-01"')))
+    plain.record("sent", "sent")
+    plain.after(LONGEST)
+    assert (plain.outcomes(), flows.revision()) == (["good"], before)
