@@ -26,6 +26,11 @@ RAN_WITHOUT_PERIOD = "the task ran at its due time, but had no `period` then"
 _INSTANT = timedelta(microseconds=1)
 _YEARS = range(1900, 9000)
 _MONTH = re.compile(r"\d{4}-\d\d")
+_CALENDAR_NAMES = {
+    PeriodSize.DAY: re.compile(r"\d{8}"),
+    PeriodSize.WEEK: re.compile(r"\d{4}-?W\d\d"),
+    PeriodSize.MONTH: _MONTH,
+}
 _EXAMPLES = {
     PeriodSize.HOUR: "2026-12-29T14:00",
     PeriodSize.DAY: "2026-12-29",
@@ -78,6 +83,18 @@ def periods_between(schedule: Schedule, first: datetime, last: datetime) -> Iter
     start, end = (Period.containing(schedule.period, at, zone_of(schedule)) for at in (first, last))
     for due in times_between(schedule, start.end, start.end, end.following.end - _INSTANT):
         yield last_complete(schedule, due)
+
+
+def named_by_calendar(schedule: Schedule, text: str) -> Period | None:
+    """Return the day `20261229`, the week `2026-W53` or the month `2026-12`; None for other forms.
+
+    Raises:
+        InvalidInput: the calendar has no such period.
+    """
+    for size, form in _CALENDAR_NAMES.items():
+        if form.fullmatch(text):
+            return parse_period(replace(schedule, period=size), text)
+    return None
 
 
 def parse_period(schedule: Schedule, text: str) -> Period:

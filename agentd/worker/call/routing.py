@@ -300,11 +300,8 @@ def _route(
 ) -> Finished:
     if outcome.failure is None:
         return _route_success(route, message, outcome, received_at)
-    if outcome.is_postponed:
-        return _route_poll(route, message, outcome, received_at, outcome.retry_after)
-    if outcome.retry or outcome.is_requeued:
-        requested = outcome.retry.delay if outcome.retry else 0.0
-        return _route_retry(route, message, outcome, received_at, requested)
+    if outcome.retry or outcome.is_requeued or outcome.is_postponed:
+        return _route_return(route, message, outcome, received_at)
     if outcome.failure.type == "cancelled" and not outcome.is_final:
         return _route_cancellation(route, message, outcome, received_at)
     if outcome.failure.type == "rejected" and route.processor.spec.type is ProcessorType.APPROVAL:
@@ -322,6 +319,16 @@ def _route(
     has_polled = is_poll(message, outcome.classes, outcome.retry_after)
     route_again = _route_poll if has_polled else _route_retry
     return route_again(route, message, outcome, received_at, delay)
+
+
+def _route_return(
+    route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime
+) -> Finished:
+    """Send a call again without asking its rule for retries."""
+    if outcome.is_postponed:
+        return _route_poll(route, message, outcome, received_at, outcome.retry_after)
+    requested = outcome.retry.delay if outcome.retry else 0.0
+    return _route_retry(route, message, outcome, received_at, requested)
 
 
 def add_sends(finished: Finished, route: CallRoute, message: Message, outcome: CallEnd) -> None:

@@ -66,6 +66,7 @@ _rank = attrgetter("route.rank")
 _RECEIVED = CallState.RECEIVED
 _WAITING = CallState.WAITING
 _READY = CallState.READY
+_CHECKED = (CallState.JOINING, CallState.LOOKING_UP)
 _ARRIVING = (_RECEIVED, CallState.LOOKING_UP)
 
 
@@ -665,12 +666,13 @@ class Admission:
             decisions.add(call, self.fail(CANCELLED))
         elif call.state is CallState.LOOKING_UP and (outcome := pass_on_result(call, self)):
             decisions.add(call, outcome)
-        elif call.state in (CallState.JOINING, CallState.LOOKING_UP) and call.answer:
-            decisions.add(call, call.answer)
-        elif call.state in (CallState.JOINING, CallState.LOOKING_UP) and call.refusal:
-            decisions.add(call, self.fail(call.refusal))
-        elif call.state in (CallState.JOINING, CallState.LOOKING_UP):
+        elif call.state in _CHECKED and (outcome := self._outcome_of_check(call)):
+            decisions.add(call, outcome)
+        elif call.state in _CHECKED:
             self._line_up(call)
+
+    def _outcome_of_check(self, call: ActiveCall) -> CallEnd | None:
+        return self.fail(call.refusal) if call.refusal else call.answer
 
     def _line_up(self, call: ActiveCall) -> None:
         """Let a call wait for its start: first if it replaces one that `give_back_delayed` refused.

@@ -42,7 +42,6 @@ _EARLIEST = datetime(1900, 1, 1, tzinfo=UTC)
 _INSTANT = timedelta(microseconds=1)
 _LONGEST_GAP = timedelta(days=1500)
 """More than the time between two due times of any cron expression of a year."""
-_MONTH_LENGTH = len("2026-12")
 _DELETED = "its record was deleted"
 QUEUED = "queued"
 """Counts the due times that an earlier backfill or `catchup` is going to run."""
@@ -367,8 +366,8 @@ def _range(schedule: Schedule, start: str, end: str, now: datetime) -> tuple[dat
 
 def moment_of(schedule: Schedule, text: str, now: datetime, *, is_end: bool) -> datetime | None:
     """Return the start or the end of a range; None for an empty text."""
-    if schedule.period == "month" and len(text) == _MONTH_LENGTH and text[4] == "-":
-        return periods.parse_period(schedule, text).start
+    if named := periods.named_by_calendar(schedule, text):
+        return named.end - _INSTANT if is_end else named.start
     return moment(text, now, zone=zone_of(schedule), is_end=is_end)
 
 

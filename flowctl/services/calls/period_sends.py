@@ -169,10 +169,8 @@ def _answer(
     calls = control.store.traffic.calls
     if given := periods.further_arguments(socket, message):
         former = calls.input(record.run_id)
-        if former is None:
-            return conflict(", perhaps with other arguments")
-        if periods.further_arguments(socket, former) != given:
-            return conflict(" with other arguments")
+        if former is None or periods.further_arguments(socket, former) != given:
+            return conflict(f"{', perhaps' if former is None else ''} with other arguments")
 
     stored = control.store.due_records.get(socket.queue, record.due_at, with_payloads=True)
     if stored and stored.result is not None:

@@ -591,3 +591,18 @@ def test_the_send_of_a_period_is_noticed_without_a_change_of_the_desired_state(p
     plain.record("sent", "sent")
     plain.after(LONGEST)
     assert (plain.outcomes(), flows.revision()) == (["good"], before)
+
+
+@pytest.mark.slow
+def test_a_range_can_be_named_by_the_calendar(plain):
+    plain.schedule(period=PeriodSize.DAY, timezone="Europe/Berlin")
+
+    def ends(text):
+        labels = backfills.plan(plain.control, SOCKET, text, text).labels
+        return labels[0], labels[-1]
+
+    assert ends("20260201") == ("2026-02-01", "2026-02-01")
+    assert ends("2026-W06") == ("2026-02-02", "2026-02-08")
+    assert ends("2026-02") == ("2026-02-01", "2026-02-28")
+    with pytest.raises(InvalidInput, match='invalid day "20261301"'):
+        ends("20261301")
