@@ -664,14 +664,14 @@ class Admission:
             decisions.add(call, held)
         elif call.state is CallState.LOOKING_UP and look_up_cancelled_copy(call, self):
             decisions.add(call, self.fail(CANCELLED))
-        elif call.state is CallState.LOOKING_UP and (outcome := pass_on_result(call, self)):
-            decisions.add(call, outcome)
         elif call.state in _CHECKED and (outcome := self._outcome_of_check(call)):
             decisions.add(call, outcome)
         elif call.state in _CHECKED:
             self._line_up(call)
 
-    def _outcome_of_check(self, call: ActiveCall) -> CallEnd | None:
+    def _outcome_of_check(self, call: ActiveCall) -> Decision | None:
+        if call.state is CallState.LOOKING_UP and (passed_on := pass_on_result(call, self)):
+            return passed_on
         return self.fail(call.refusal) if call.refusal else call.answer
 
     def _line_up(self, call: ActiveCall) -> None:
