@@ -290,6 +290,7 @@ class Worker:
             self.shutdown.begin()
             return
 
+        self._consumer.is_recorded = assignment.records_all_calls
         self._triage.assign(assignment)
         # There may be more calls than new limits let start soon, or some for a socket that is no
         # longer the same.

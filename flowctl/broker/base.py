@@ -151,6 +151,8 @@ class Window(Struct, frozen=True):
     """Whether each delivery must be able to return on its own, which costs more."""
     in_order: bool = False
     """Whether the deliveries of a queue keep their order although the prefetch changes."""
+    is_recorded: bool = False
+    """Whether the receiver recognises all repeats, so that acks need not be durable soon."""
 
 
 class Subscription(Protocol):

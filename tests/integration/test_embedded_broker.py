@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.broker.base import QueueSpec
+from flowctl.broker.base import QueueSpec, Window
 from flowctl.broker.embedded import delivery_thread, sessions
 from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.errors import BrokerUnavailable, PublishFailed
@@ -88,6 +88,25 @@ def test_waiting_messages_count_as_redelivered_after_a_power_cut(
         with consume_into_inbox(broker, queue) as inbox:
             inbox.wait(len(flags))
         assert [delivery.redelivered for delivery in inbox.all] == flags
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_recorded", [False, True])
+def test_acknowledgements_are_synced_soon_unless_the_receiver_records_its_calls(
+    broker: EmbeddedBroker, monkeypatch: pytest.MonkeyPatch, is_recorded: bool
+) -> None:
+    monkeypatch.setattr("flowctl.broker.embedded.consumers.RECORDED_SYNC_DELAY", 3600.0)
+    monkeypatch.setattr(sessions, "RENEW", 3600.0)
+    with consume_into_inbox(broker, "q") as inbox:
+        inbox.subscription.window(Window(5, is_recorded=is_recorded))
+        publish(broker, "q", 1)
+        inbox.wait(1)
+        inbox.subscription.flush()
+
+        synced = threading.Event()
+        monkeypatch.setattr(os, "fdatasync", lambda _number: synced.set())
+        inbox.subscription.ack([inbox.all[0].tag])
+        assert synced.wait(0.2 if is_recorded else TIMEOUT) is not is_recorded
 
 
 def test_only_the_owner_can_read_the_file(broker: EmbeddedBroker, path: Path) -> None:

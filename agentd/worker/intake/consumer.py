@@ -96,6 +96,8 @@ class Consumer:
         self.turns = TaskTurns()
         self.on_blocking: Callable[[Sequence[Tag]], None] = lambda _tags: None
         """See `Subscription.on_blocking`."""
+        self.is_recorded = False
+        """See `Window.is_recorded`; it takes effect with the next prefetch."""
 
         self._broker = broker
         self._name = name
@@ -214,7 +216,7 @@ class Consumer:
         for number, lane in enumerate(self._queues):
             size = by_lane.get(lane, by_lane.get(kind_of_lane(lane), 0))
             size += self._left_behind[lane] if size else 0
-            window = Window(size, is_busy=accepts, singly=lane in singly, in_order=in_order)
+            window = Window(size, accepts, lane in singly, in_order, self.is_recorded)
             subscription = self._subscriptions.get(number)
             if subscription and window != self._applied.get(number):
                 self._applied[number] = window

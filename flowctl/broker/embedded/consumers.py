@@ -18,7 +18,7 @@ from functools import partial
 from flowctl.broker.base import Broken, Delivery, QueueSpec, Window
 from flowctl.broker.embedded import queues, rows, sessions
 from flowctl.broker.embedded.rows import ReservedMessage, Transaction
-from flowctl.broker.embedded.writer import Writer
+from flowctl.broker.embedded.writer import RECORDED_SYNC_DELAY, SYNC_DELAY, Writer
 from flowctl.errors import BrokerUnavailable, FlowError
 from flowctl.model.addresses import QueueName
 
@@ -47,6 +47,8 @@ class EmbeddedSubscription:
 
         self.may_have_messages = True
         """Whether its queues may hold messages that were not checked yet."""
+        self.is_recorded = False
+        """That of its last `Window`."""
         self.closed = False
         self.calling = threading.RLock()
         """Held while a callback runs, so that none runs after `close`."""
@@ -66,7 +68,7 @@ class EmbeddedSubscription:
 
     def window(self, window: Window) -> None:
         """Set the prefetch; pauses and returns cost nothing here."""
-        self._consumers.resize(self, window.prefetch)
+        self._consumers.resize(self, window)
 
     def ack(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries."""
@@ -156,12 +158,17 @@ class Consumers:
             for name in subscription.queues.keys() - set(subscription.queue_ids.values())
         }
 
-    def resize(self, subscription: EmbeddedSubscription, prefetch: int) -> None:
-        """Set the prefetch of a subscription."""
+    def resize(self, subscription: EmbeddedSubscription, window: Window) -> None:
+        """Set the window of a subscription."""
         with self._lock:
             # While it is full, the messages of this process go unnoticed.
             subscription.may_have_messages |= not subscription.free
-            subscription.prefetch = prefetch
+            subscription.prefetch = window.prefetch
+
+            subscription.is_recorded = window.is_recorded
+            are_recorded = all(each.is_recorded for each in self._subscriptions.values())
+            self.writer.sync_delay = RECORDED_SYNC_DELAY if are_recorded else SYNC_DELAY
+
         if self._with_room():
             self.writer.submit(_no_op, sync=False)
 

@@ -2,7 +2,7 @@
 
 Syncing a commit to disk takes longer than its statements, so all jobs that arrive during a commit
 go into the next one. Reservations and acks do not wait for the sync: they survive the death
-of any process, and are synced after at most `SYNC_DELAY` seconds. A power cut may undo them, and
+of any process, and are synced after at most `sync_delay` seconds. A power cut may undo them, and
 the messages are redelivered, flagged (`sessions.py`).
 
 A job that raises a `FlowError` keeps its changes, for example a publish in which some messages are
@@ -37,8 +37,10 @@ from flowctl.errors import BrokerUnavailable, FlowError, Unsynced
 
 MAX_JOBS = 64
 """Maximum jobs in one transaction, so that other processes get their turn."""
-SYNC_DELAY = 1.0
+SYNC_DELAY = 0.05
 """Maximum seconds that reservations and acks stay unsynced."""
+RECORDED_SYNC_DELAY = 1.0
+"""The same while no call would run again for that (`Window.is_recorded`)."""
 TIMEOUT = 30.0
 """Default timeout of a job in seconds."""
 RETRY_DELAY = 0.5
@@ -82,6 +84,7 @@ class Writer(FileUser):
         """The descriptor of the write-ahead log; -1 while it is not open."""
         self._unsynced_since: float | None = None
         """Time of the first commit that is not synced yet."""
+        self.sync_delay = SYNC_DELAY
 
         self._thread = threading.Thread(target=self._run, name=f"{name}-writer", daemon=True)
         self._started = False
@@ -263,7 +266,7 @@ class Writer(FileUser):
         """Return the seconds until a sync is due; None if everything is synced."""
         if self._unsynced_since is None:
             return None
-        return max(0.0, self._unsynced_since + SYNC_DELAY - self._clock.monotonic())
+        return max(0.0, self._unsynced_since + self.sync_delay - self._clock.monotonic())
 
     def _sync(self, jobs: list[Job]) -> None:
         if self._unsynced_since is None:

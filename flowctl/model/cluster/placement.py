@@ -69,6 +69,12 @@ class Assignment(Struct, frozen=True, kw_only=True):
         )
 
     @property
+    def records_all_calls(self) -> bool:
+        """Whether each call gets a record, also on a canary."""
+        sides = (self.processor, self.canary.processor) if self.canary else (self.processor,)
+        return all(side.spec.track == "all" for side in sides)
+
+    @property
     def stable_sockets(self) -> tuple[Socket, ...]:
         """The sockets whose functions the code of `processor` has."""
         new = self.canary.new_sockets if self.canary else ()

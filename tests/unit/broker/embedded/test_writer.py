@@ -36,8 +36,7 @@ def disk(monkeypatch: pytest.MonkeyPatch) -> Disk:
 
 
 @pytest.fixture
-def writer(tmp_path: Path, disk: Disk, monkeypatch: pytest.MonkeyPatch) -> Iterator[Writer]:
-    monkeypatch.setattr("flowctl.broker.embedded.writer.SYNC_DELAY", 0.05)
+def writer(tmp_path: Path, disk: Disk) -> Iterator[Writer]:
     made = Writer(tmp_path / "broker.db", SystemClock(), "test")
     yield made
     made.close()
