@@ -34,15 +34,10 @@ def _without_gpus(processor: Processor) -> Processor:
     return structs.replace(processor, spec=structs.replace(spec, env=spec.env | HIDDEN))
 
 
-def may_offer_gpus(identity: Identity) -> bool:
-    """Return whether the agent of a worker has GPUs, or is still looking for some."""
-    offer = read_offer(Path(identity.status).parent)
-    return bool(offer.gpus or offer.is_detecting)
-
-
 def _are_reserved(control: Control, identity: Identity) -> bool:
     """Return whether a deployment on this agent reserves GPUs, even if none is detected yet."""
-    if not may_offer_gpus(identity):
+    offer = read_offer(Path(identity.status).parent)
+    if not offer.gpus and not offer.is_detecting:
         return False
     fleet = control.store.fleet
     needs = fleet.reservations()

@@ -10,16 +10,23 @@ class WorkerNews:
     def __init__(self) -> None:
         self._assignments: dict[Key, Assignment] = {}
         self._common: tuple[object, ...] = ()
+        self._last_cancellation = 0
+
+    def has_cancellations(self, read: AssignmentsRead) -> bool:
+        """Return whether there are new cancellations, which concern all workers."""
+        before = self._last_cancellation
+        self._last_cancellation = read.last_cancellation
+        return read.last_cancellation != before
 
     def concerned(self, read: AssignmentsRead, offered_gpus: object) -> set[Key] | None:
-        """Return the deployments for which anything changed; None if that concerns all workers."""
+        """Return the deployments whose workers must read their assignments; None means all."""
         assignments = {
             Key(assignment.deployment.network, assignment.deployment.name): assignment
             for assignment in read.assignments
         }
         are_gpus_reserved = any(map(_reserves_gpus, read.assignments))
         # Workers derive from the last two whether their executors may see GPUs.
-        common = (read.last_cancellation, read.backup, are_gpus_reserved, offered_gpus)
+        common = (read.backup, are_gpus_reserved, offered_gpus)
         before = self._assignments
         self._assignments = assignments
         if common != self._common:

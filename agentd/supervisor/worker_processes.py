@@ -56,6 +56,7 @@ from agentd.system import linux
 from agentd.worker.call.status_file import read_status
 from flowctl.base.config.settings import Settings
 from flowctl.base.daemons.workers import (
+    CANCELLATION_SIGN,
     CUT_SIGNAL,
     agent_folder,
     agent_heartbeat,
@@ -440,6 +441,10 @@ class WorkerProcesses:
     def announce(self, read: AssignmentsRead) -> None:
         """Wake the workers for which anything has changed since the last reading."""
         self.notify_workers(self._news.concerned(read, gpu_assignments.read_offer(self.folder)))
+
+        if self._news.has_cancellations(read):
+            for process in self._processes.values():
+                wakeup.notify(self._path(process.name, "bell"), CANCELLATION_SIGN)
 
     def notify_workers(self, keys: Container[Key] | None = None) -> None:
         """Have the workers of these deployments, or all, read their assignments now."""

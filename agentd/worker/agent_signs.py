@@ -17,7 +17,7 @@ ATTENTIVE_FOR = 6.0
 
 
 class AgentSigns:
-    """Used in the committer's thread, except for `wakeups` and the properties."""
+    """Used in the committer's thread, except for the counters and the properties."""
 
     def __init__(self, clock: Clock, folder: Path, *, is_notified: bool) -> None:
         self._clock = clock
@@ -29,7 +29,9 @@ class AgentSigns:
         self.alone = 0.0
         """Seconds without a heartbeat of the agent, counting only time in which this worker ran."""
         self.wakeups = 0
-        """How often the agent has announced a change."""
+        """How often the agent has announced anything."""
+        self.changes = 0
+        """How often that was more than a cancellation."""
 
     @property
     def is_notifying(self) -> bool:

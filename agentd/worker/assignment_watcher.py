@@ -13,7 +13,7 @@ from pathlib import Path
 
 from agentd.execution.identity import Identity
 from agentd.execution.worker_timeouts import current
-from agentd.host.hidden_gpus import hide_gpus, may_offer_gpus
+from agentd.host.hidden_gpus import hide_gpus
 from agentd.worker.agent_signs import AgentSigns
 from agentd.worker.backup_reports import BackupReporter
 from agentd.worker.cancellation_watch import CancellationWatch
@@ -82,7 +82,7 @@ class AssignmentWatcher:
         self.agent = AgentSigns(
             control.clock, Path(identity.status).parent, is_notified=is_notified
         )
-        self._wakeups = 0
+        self._wakeups = self._changes = 0
         """Those of the agent that preceded the last read."""
 
         self._revision = -1
@@ -112,8 +112,9 @@ class AssignmentWatcher:
         """Whether the agent runs, and starts a worker for the next message if this one ends."""
         return not self._last_error and self.agent.is_notifying
 
-    def announce(self) -> None:
-        """Read the assignment at the next tick; may be called from another thread."""
+    def announce(self, *, has_changed: bool = True) -> None:
+        """Read the cancellations at the next tick, and a changed assignment; for any thread."""
+        self.agent.changes += has_changed  # first: a tick reads it last
         self.agent.wakeups += 1
 
     def tick(self) -> None:
@@ -188,19 +189,18 @@ class AssignmentWatcher:
         """Read the assignment if it may have changed, provide its queues, and report a change."""
         now = self._control.clock.monotonic()
         wakeups = self.agent.wakeups
+        changes = self.agent.changes
         revision = self._control.store.revision()
-        is_quiet = revision == self._revision and now - self._assignment_read_at < _REREAD_INTERVAL
-        if is_quiet and wakeups == self._wakeups and not self._backups.is_pending:
-            return
-
-        if self._follow_cancellations(revision):
+        if self._is_current(revision, changes):
+            if revision != self._revision or wakeups != self._wakeups:
+                self._cancellations.read()
             self._revision = revision
             self._wakeups = wakeups
             return
 
         prepared = self._prepared
         self._prepared = None
-        is_current = prepared is not None and prepared[0] == revision and not wakeups
+        is_current = prepared is not None and prepared[0] == revision and not changes
         assignment = prepared[1] if prepared and is_current else self._read_assignment()
         self._backups.answer(assignment)
 
@@ -226,19 +226,18 @@ class AssignmentWatcher:
         self._revision = revision
         self._assignment_read_at = now
         self._wakeups = wakeups
+        self._changes = changes
 
-    def _follow_cancellations(self, revision: int) -> bool:
-        """Read only the cancellations if nothing else has changed; return whether that was so."""
+    def _is_current(self, revision: int, changes: int) -> bool:
+        """Return whether at most cancellations have happened since the assignment was read."""
+        # Some changes keep the revision, such as the GPUs and the status of the deployment.
+        if changes != self._changes or self._backups.is_pending:
+            return False
+
         age = self._control.clock.monotonic() - self._assignment_read_at
-        is_due = age >= _RESTING_INTERVAL or self._backups.is_pending or self._is_declaring
-        if is_due or not are_only_cancellations(self._revision, revision):
+        if age >= (_RESTING_INTERVAL if self.agent.is_resting else _REREAD_INTERVAL):
             return False
-        # The agent also wakes its workers when it has detected GPUs, which changes no revision.
-        if may_offer_gpus(self._identity):
-            return False
-
-        self._cancellations.read()
-        return True
+        return revision == self._revision or are_only_cancellations(self._revision, revision)
 
     def _provide_queues(self, assignment: Assignment) -> bool:
         """Make sure that the queues exist; return False if they still have to be checked."""

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
+from flowctl.base.daemons.workers import CANCELLATION_SIGN
 from flowctl.base.system import wakeup
 from flowctl.base.system.loop_lock import LoopLock
 from flowctl.base.system.waker import Waker
@@ -78,8 +79,9 @@ class Wakeup:
     """A `Waker` for threads of this process and a named pipe for the agent."""
 
     def __init__(
-        self, selector: selectors.BaseSelector, pipe: str, on_wakeup: Callable[[], None]
+        self, selector: selectors.BaseSelector, pipe: str, on_wakeup: Callable[[bool], None]
     ) -> None:
+        """`on_wakeup` gets whether the agent has announced more than cancellations."""
         self._waker = Waker()
         selector.register(self._waker, selectors.EVENT_READ, None)
         self._on_wakeup = on_wakeup
@@ -99,8 +101,7 @@ class Wakeup:
     def handle_events(self, number: int) -> None:
         """Read pending wake-ups from one of the two."""
         if number == self._pipe:
-            wakeup.drain(number)
-            self._on_wakeup()
+            self._on_wakeup(bool(wakeup.drain(number).strip(CANCELLATION_SIGN)))
         else:
             self._waker.drain()
 

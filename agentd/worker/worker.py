@@ -377,8 +377,8 @@ class Worker:
         serving = previous.generation if previous else self._reporter.executor_generation
         self._sides.assign(self._latest_assignment(), self._identity, serving)
 
-    def _on_agent_change(self) -> None:
-        self._watcher.announce()
+    def _on_agent_change(self, has_changed: bool = True) -> None:
+        self._watcher.announce(has_changed=has_changed)
         self._committer.wake()
         if (
             self._executor_assignment

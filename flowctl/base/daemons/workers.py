@@ -11,6 +11,8 @@ from flowctl.base.system.processes import command_lines
 
 CUT_SIGNAL = process_groups.USER_SIGNAL
 """Makes a worker interrupt its calls and end."""
+CANCELLATION_SIGN = b"c"
+"""Wakes a worker for a cancellation; after any other byte, it also reads its assignment."""
 
 
 class WorkerProcess(NamedTuple):

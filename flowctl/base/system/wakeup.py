@@ -64,10 +64,10 @@ def drain(number: int) -> bytes:
         return b""
 
 
-def notify(pipe: Path) -> None:
+def notify(pipe: Path, sign: bytes = _SIGN) -> None:
     """Wake the reader of a pipe, if there is one."""
     with suppress(OSError):
-        _notify(pipe, _SIGN)
+        _notify(pipe, sign)
 
 
 def notify_all(folder: Path, sign: bytes = _SIGN, *, ending: str = "") -> None:

@@ -39,7 +39,7 @@ WITH_GPU = Reservation(gpu=1)
         (AssignmentsRead((PARSE, make_assignment("store", concurrency=3))), 0, {"store"}),
         (AssignmentsRead((STORE,)), 0, {"parse"}),
         (AssignmentsRead((PARSE, make_assignment("store", resources=WITH_GPU))), 0, None),
-        (structs.replace(BOTH, last_cancellation=1), 0, None),
+        (structs.replace(BOTH, last_cancellation=1), 0, set()),
         (structs.replace(BOTH, backup="r1"), 0, None),
         (BOTH, 1, None),
     ],
@@ -52,6 +52,7 @@ def test_a_change_wakes_the_workers_that_it_concerns(
     keys = concerned and {Key("shop", f"{name}.deploy1") for name in concerned}
     assert news.concerned(read, gpus) == keys
     assert news.concerned(read, gpus) == set()
+    assert [news.has_cancellations(read) for _ in range(2)] == [bool(read.last_cancellation), False]
 
 
 class Stopwatch(SystemClock):
@@ -102,7 +103,7 @@ def test_a_resting_worker_reads_only_for_a_cause(
     assert watched.dropped == []
     match cause:
         case "wake-up":
-            watched.watcher.announce()
+            watched.watcher.announce(has_changed=False)
         case "no sign":
             watched.sign.unlink()
         case "old sign":
@@ -113,10 +114,13 @@ def test_a_resting_worker_reads_only_for_a_cause(
     assert watched.dropped == ["r1"]
 
 
+@pytest.mark.parametrize("has_cancellation", [False, True])
 def test_a_woken_worker_sees_changes_that_keep_the_revision(
-    control: Control, watched: Watched
+    control: Control, watched: Watched, has_cancellation: bool
 ) -> None:
     control.store.fleet.report("parse.deploy1", "shop", DeploymentStatus.UPDATING)
+    if has_cancellation:
+        control.store.traffic.cancels.cancel_run(RunId("r1"))
     watched.watcher.announce()
     watched.runs_for(REST)
     assert watched.assigned[-1].deployment.status is DeploymentStatus.UPDATING

@@ -308,7 +308,7 @@ def test_a_cancellation_is_read_without_the_assignment_unless_that_has_changed_t
     watcher.tick()
 
     store.traffic.cancels.cancel_run(RunId("r1"))
-    watcher.announce()
+    watcher.announce(has_changed=False)
     watcher.tick()
     assert (dropped, len(reads)) == (["r1"], 1)
 
