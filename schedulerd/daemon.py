@@ -518,14 +518,14 @@ class Daemon:
 
         A new request wakes this thread.
         """
-        if self._observe or self.leadership.term() is None:
+        if self._observe or self._current_tasks() is None:
             return NEVER
         tasks = self._act("requests by tags", lambda leader: leader.tag_requests.run())
         return min(tasks.tag_requests.due_in, NEVER) if tasks else RETRY_DELAY
 
     def _answer_requests(self) -> float:
         """Accept requests for messages; return the seconds until the next check."""
-        if not self._control.settings.shared or self.leadership.term() is None:
+        if not self._control.settings.shared or self._current_tasks() is None:
             return NEVER  # a cluster without accounts, or a standby
         tasks = self._act(REQUESTS, lambda leader: leader.queue_requests.run(leader.term))
         is_done = tasks is not None and not tasks.queue_requests.is_late

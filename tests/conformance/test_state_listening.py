@@ -9,6 +9,7 @@ import pytest
 
 from flowctl.errors import Conflict
 from flowctl.recipe.changes.diff import diff
+from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store, open_store
 from tests.support.stores import apply, outgoing, shop
 
@@ -83,3 +84,23 @@ def test_a_new_timer_is_announced_only_to_those_who_ask(store: Store, state_url:
         changes.get(timeout=TIMEOUT)
         assert changes.empty()
         assert due.empty()
+
+
+def test_an_announcement_that_is_rolled_back_does_not_replace_the_next(
+    store: Store, state_url: str
+) -> None:
+    due: SimpleQueue[float] = SimpleQueue()
+    with (
+        closing(open_store(state_url)) as other,
+        closing(store.listen(lambda: None, lambda: due.put(store.agenda.read().timer))),
+    ):
+        assert due.get(timeout=TIMEOUT) == inf
+
+        def fail() -> None:
+            other.timers.add([outgoing("undone", delay=60)])
+            raise Conflict("undone")
+
+        with pytest.raises(Conflict):
+            other._database.run(fail, Mode.WRITE)
+        other.timers.add([outgoing("late", delay=3600)])
+        assert 3500 < due.get(timeout=TIMEOUT) <= 3600

@@ -66,6 +66,8 @@ class _DatabaseSession:
         self.lock = threading.RLock()
         self.connection: Any = None
         self.working = False
+        self.has_due_time = False
+        """Whether the present transaction has called `Database.announce_due`."""
         self._driver = driver
 
     def connect(self) -> None:
@@ -247,10 +249,7 @@ class Database(ProcessBound):
         Postgres commits notifying transactions one at a time. So most are omitted in a burst, and
         the scheduler keeps looking for a while after each (`schedulerd/due_watch.py`).
         """
-        now = self._timer.monotonic()
-        if now >= self._announce_after:
-            self.driver.notify(self.cursor(), Topic.DUE)
-            self._announce_after = now + ANNOUNCE_INTERVAL
+        self._session().has_due_time = True
 
     def close(self) -> None:
         """Close all connections; a later unit of work opens new ones."""
@@ -361,8 +360,13 @@ class Database(ProcessBound):
     def _run_and_commit[T](
         self, session: _DatabaseSession, cursor: Any, transaction: str, work: Callable[[], T]
     ) -> T:
+        session.has_due_time = False
         try:
             value = work()
+            # Decided last: only an announcement that was committed just now can replace this one.
+            announces = session.has_due_time and self._timer.monotonic() >= self._announce_after
+            if announces:
+                self.driver.notify(cursor, Topic.DUE)
         except BaseException:
             self._roll_back(session, cursor)
             raise
@@ -373,6 +377,9 @@ class Database(ProcessBound):
                 raise _Unknown(transaction, value) from error
             self._roll_back(session, cursor)
             raise
+
+        if announces:
+            self._announce_after = self._timer.monotonic() + ANNOUNCE_INTERVAL
         return value
 
     def _roll_back(self, session: _DatabaseSession, cursor: Any) -> None:

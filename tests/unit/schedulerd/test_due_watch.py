@@ -7,8 +7,18 @@ import pytest
 
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
+from flowctl.state.db.drivers import Mode
+from flowctl.state.db.fields import micros
 from schedulerd.daemon import NEVER, Daemon
-from schedulerd.due_watch import ATTENTIVE_FOR, BACKSTOP, QUICK, WARY_FOR, DueWatch, Job
+from schedulerd.due_watch import (
+    ATTENTIVE_FOR,
+    BACKSTOP,
+    OLDER_CLIENTS_FOR,
+    QUICK,
+    WARY_FOR,
+    DueWatch,
+    Job,
+)
 from schedulerd.policy import Policy
 from tests.support import stores
 
@@ -30,7 +40,8 @@ class Watch:
 @pytest.fixture
 def watch(control: Control, clock: Any) -> Watch:
     made = Watch(control, clock)
-    assert made.after(0) == BACKSTOP
+    assert made.after(0) == QUICK, "the last announcement may have gone to another leader"
+    assert made.after(ATTENTIVE_FOR) == BACKSTOP
     return made
 
 
@@ -38,7 +49,7 @@ def test_it_sleeps_until_a_timer_is_due_and_then_wakes_only_its_job(watch: Watch
     watch.delay(BACKSTOP + 1)
     assert watch.after(0) == BACKSTOP
     assert (watch.after(BACKSTOP), watch.woken) == (1, [])
-    assert (watch.after(1), watch.woken) == (QUICK, [Job.TIMERS])
+    assert (watch.after(1), watch.woken) == (pytest.approx(QUICK), [Job.TIMERS])
 
     watch.control.store.timers.record_sent(watch.control.store.timers.fire(1), [])
     assert watch.after(QUICK) == BACKSTOP
@@ -49,7 +60,23 @@ def test_it_keeps_looking_after_an_announcement_as_writers_omit_the_next(watch: 
     assert watch.after(0) == QUICK
     assert not watch.watch.announce(), "a burst causes no further reads"
     assert watch.after(ATTENTIVE_FOR - QUICK) == QUICK
-    assert watch.after(QUICK) == BACKSTOP
+    assert watch.after(2 * QUICK) == BACKSTOP
+
+
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_it_polls_quickly_for_the_clients_that_an_upgrade_leaves(
+    control: Control, clock: Any, is_upgraded: bool
+) -> None:
+    stores.apply(control.store, stores.shop())
+    migrated_at = micros(clock.now()) + (1 if is_upgraded else -1)
+    database = control.store._database
+    times = f"CASE WHEN version = 1 THEN 0 ELSE {migrated_at} END"
+    statement = f"UPDATE schema_version SET applied_at = {times}"
+    database.run(lambda: database.execute(statement), Mode.WRITE)
+
+    watch = Watch(control, clock)
+    assert watch.after(OLDER_CLIENTS_FOR - 60) == (QUICK if is_upgraded else BACKSTOP)
+    assert watch.after(120) == BACKSTOP
 
 
 def test_after_work_that_nobody_has_announced_it_polls_quickly_for_a_while(watch: Watch) -> None:
@@ -77,7 +104,12 @@ def test_an_unsent_message_is_swept_at_its_age_without_an_announcement(watch: Wa
     ids=["notified", "pooler", "older agent"],
 )
 def test_the_leader_polls_behind_a_pooler_and_beside_older_daemons(
-    control: Control, declare: Callable[..., None], is_notified: bool, release: str, pause: float
+    control: Control,
+    clock: Any,
+    declare: Callable[..., None],
+    is_notified: bool,
+    release: str,
+    pause: float,
 ) -> None:
     declare(parse={})
     if release:
@@ -88,6 +120,7 @@ def test_the_leader_polls_behind_a_pooler_and_beside_older_daemons(
 
     daemon.leadership.step()
     daemon._end_unrun_calls()
+    clock.pass_(ATTENTIVE_FOR)
     assert daemon._watch_agenda() == pause
 
 
