@@ -31,6 +31,8 @@ ROUNDS = 24
 """Checks within which each quiet queue has its turn."""
 LEAST = 10
 """Quiet queues that are included in each check anyway."""
+CALM_ROUNDS, CALM_LEAST = 6, 5
+"""The same two for calm queues, which no heartbeat of a worker has checked."""
 FEW_CALLS = 2
 """Calls for each queue between two checks, beyond which a processor may have a backlog unseen."""
 
@@ -38,14 +40,16 @@ FEW_CALLS = 2
 class Turns:
     """Selects a part of many names for each check, those first that have waited longest."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_calm: bool = False) -> None:
+        self._is_calm = is_calm
         self._waiting: list[QueueName] = []
 
     def take(self, names: frozenset[QueueName]) -> list[QueueName]:
         """Return the names whose turn it is."""
         waiting = [name for name in self._waiting if name in names]
         waiting += sorted(names.difference(waiting))
-        count = max(LEAST, -(-len(names) // ROUNDS))
+        rounds, least = (CALM_ROUNDS, CALM_LEAST) if self._is_calm else (ROUNDS, LEAST)
+        count = max(least, -(-len(names) // rounds))
         self._waiting = waiting[count:] + waiting[:count]
         return waiting[:count]
 
@@ -67,6 +71,7 @@ class QuietQueues:
         self._inputs: tuple[int, int] | None = None
         """The revision of the flows and the reading of the fleet at the last measurement."""
         self._turns = Turns()
+        self._calm_turns = Turns(is_calm=True)
 
     def measure(
         self,
@@ -88,9 +93,8 @@ class QuietQueues:
         quiet = self.names if rests else self._still_quiet(model, fleet, beats)
         if self._spares_broker and not rests:
             self.calm = self._still_calm(model, fleet)
-        quiet |= self.calm
-        due = self._turns.take(quiet)
-        skipped = quiet.difference(due)
+        due = self._turns.take(quiet - self.calm) + self._calm_turns.take(self.calm)
+        skipped = (quiet | self.calm).difference(due)
 
         try:
             depths = dict(read_depths([name for name in owners if name not in skipped]))
@@ -197,7 +201,7 @@ def _with_room(fleet: Fleet) -> set[Key]:
     calls_per_executor = {
         (processor.network, processor.name): processor.spec.calls_per_executor
         for processor in fleet.processors
-        if not (processor.spec.rate or processor.spec.type in HOLDING)
+        if not (processor.spec.rate or processor.spec.type in HOLDING or processor.rollout)
     }
 
     has_room: dict[Key, bool] = {}
@@ -205,7 +209,8 @@ def _with_room(fleet: Fleet) -> set[Key]:
         key = worker.network, worker.processor
         is_serving = worker.agent in running and worker.status is WorkerStatus.RUNNING
         is_full = worker.busy >= worker.executors * calls_per_executor.get(key, 0)
-        has_room[key] = has_room.get(key, True) and is_serving and not (is_full or worker.reason)
+        is_held_up = worker.reason or (worker.call_report and worker.call_report.waits_for_queue)
+        has_room[key] = has_room.get(key, True) and is_serving and not (is_full or is_held_up)
     return {key for key, is_true in has_room.items() if is_true}
 
 

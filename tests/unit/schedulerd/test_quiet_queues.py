@@ -16,7 +16,7 @@ from flowctl.planning.placement import plan
 from flowctl.services.control import Control
 from flowctl.services.leader import quiet_queues
 from flowctl.services.leader.flow_cache import FlowCache
-from flowctl.services.leader.quiet_queues import ROUNDS
+from flowctl.services.leader.quiet_queues import CALM_ROUNDS, ROUNDS
 from flowctl.services.leader.snapshot import SnapshotReader
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.queues.queues import QueueSync
@@ -189,16 +189,18 @@ def test_autoscaling_measures_a_free_worker_only_after_a_report(stand: Stand) ->
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("busy", "calls", "is_queried"),
-    [(1, 2, False), (2, 2, True), (1, 3, True)],
-    ids=["room", "no room", "many calls"],
+    ("busy", "calls", "waits", "is_queried"),
+    [(1, 2, False, False), (2, 2, False, True), (1, 3, False, True), (1, 0, True, True)],
+    ids=["room", "no room", "many calls", "outputs wait"],
 )
 def test_rabbitmq_is_spared_the_queues_of_a_worker_with_few_calls_and_room(
-    stand: Stand, busy: int, calls: int, is_queried: bool
+    stand: Stand, busy: int, calls: int, waits: bool, is_queried: bool
 ) -> None:
+    for name in NAMES[:20]:  # whose turns come first
+        stand.report(name, pid=7, executors=2, busy=1)
     stand.reader.quiet = quiet_queues.QuietQueues(spares_broker=True)
     for step in range(3):
-        report = CallReport(ended=step * calls)
+        report = CallReport(ended=step * calls, waits_for_queue=waits)
         stand.report("p20", pid=7, executors=2, busy=busy, call_report=report)
         stand.check()
     assert (QUEUE in stand.queried) is is_queried
@@ -208,3 +210,16 @@ def test_rabbitmq_is_spared_the_queues_of_a_worker_with_few_calls_and_room(
     stand.report("p20", pid=7, executors=2, busy=2)
     depths = stand.check()
     assert (depths[QUEUE].ready, depths[DEAD].ready) == (9, 1)
+
+
+@pytest.mark.slow
+def test_a_backlog_behind_a_worker_with_room_is_found_within_half_a_minute(stand: Stand) -> None:
+    stand.reader.quiet = quiet_queues.QuietQueues(spares_broker=True)
+    for name in NAMES:
+        stand.report(name, pid=7, executors=2, busy=1)
+    stand.check()
+    stand.report("p20", pid=7, executors=2, busy=1)
+
+    stand.depths[QUEUE] = Depth(ready=9, consumers=1)
+    seen = [stand.check()[QUEUE].ready for _ in range(CALM_ROUNDS)]
+    assert (seen[0], seen[-1]) == (0, 9)
