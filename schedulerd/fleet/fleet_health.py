@@ -85,6 +85,11 @@ class CutOffAgents:
         self.names: set[str] = set()
         """The agents that the last plan moved work away from."""
 
+    @property
+    def is_avoiding(self) -> bool:
+        """Whether agents were cut off within `AVOIDED_FOR`."""
+        return bool(self._last)
+
     def plan(self, fleet: Fleet, extension: CallStrategy = without_extensions) -> PlacementPlan:
         """Return the plan for a fleet.
 

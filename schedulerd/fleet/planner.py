@@ -78,8 +78,9 @@ class Planner:
         return self._reconcile(fleet, reading)
 
     def _read_fleet(self) -> CachedFleet:
-        # Calls only decide which executors give way, so they matter only while something is open.
-        return self._fleet_cache.for_plan(with_calls=self._has_unplaced or not self._final_run)
+        # Time and calls matter only while something is open.
+        is_waiting = self._has_unplaced or self._mover.is_waiting or self._cut_off.is_avoiding
+        return self._fleet_cache.for_plan(is_settled=bool(self._final_run) and not is_waiting)
 
     def _reconcile(self, fleet: Fleet, reading: int) -> PlannerRun:
         if not self._observe:

@@ -93,8 +93,13 @@ class Mover:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a later run may have steps although the fleet stays the same."""
+        """Whether the next run may have steps although the fleet stays the same."""
         return bool(self.moves or self._room.plan.served)
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a move may begin later although the fleet stays the same."""
+        return self._targets.has_waits
 
     def _follow_goals(self, layout: Layout, now: float) -> None:
         before = self._goals

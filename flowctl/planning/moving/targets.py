@@ -139,6 +139,11 @@ class Targets:
             name: last.reason for name, last in known.items() if self._now < last.outage.retry_at
         }
 
+    @property
+    def has_waits(self) -> bool:
+        """Whether an open agent will get executors only after some more time."""
+        return self.trusted() != self.open or any(map(self.failures, self._failures))
+
     def trusted(self) -> set[str]:
         """Return the agents that have been open long enough to receive executors for balance."""
         return {name for name in self.open if self._is_trusted(self._histories[name])}

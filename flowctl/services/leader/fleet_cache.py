@@ -18,7 +18,7 @@ RESTS_AFTER = 30.0
 MAX_AGE = 60.0
 """Seconds after which a resting fleet is read anyway."""
 SMALL_PLAN_AGE = 20.0
-"""The same for the plan of a fleet that is not large."""
+"""The same for the plan of a fleet that is not large, and in which nothing waits."""
 
 _STATES, _CALLS, _BEATS = 1, 2, 3
 """How many parts of a `FleetDigest` are compared."""
@@ -42,10 +42,11 @@ class FleetCache:
         """That of `_last`."""
         self._read_at = self._changed_at = 0.0
 
-    def for_plan(self, *, with_calls: bool) -> CachedFleet:
-        """Return the present fleet; the calls of its workers may be old unless `with_calls`."""
-        max_age = MAX_AGE if self._is_large(0) else SMALL_PLAN_AGE
-        return self._read(_CALLS if with_calls else _STATES, RESTS_AFTER, max_age)
+    def for_plan(self, *, is_settled: bool) -> CachedFleet:
+        """Return the present fleet; `is_settled` means that the last plan has left nothing open."""
+        if self._is_large(0):
+            return self._read(_STATES if is_settled else _CALLS, RESTS_AFTER, MAX_AGE)
+        return self._read(_STATES, RESTS_AFTER, SMALL_PLAN_AGE if is_settled else 0.0)
 
     def for_measuring(self, queues: int) -> CachedFleet:
         """Return the present fleet; the measurements of a large one may be `MAX_AGE` old."""

@@ -127,3 +127,21 @@ def test_a_silent_agent_is_noticed(leader: Leader) -> None:
     leader.beat = lambda: None
     leader.run(Policy().suspect_after + STEP)
     assert leader.control.store.fleet.agent("h1").status is AgentStatus.SUSPECT
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("wait", "plans"), [(5.0, 1), (600.0, 4)])
+def test_a_small_fleet_is_planned_each_time_while_a_move_may_wait(
+    leader: Leader, term: int, monkeypatch: pytest.MonkeyPatch, wait: float, plans: int
+) -> None:
+    monkeypatch.setattr(fleet_cache, "LARGE", 100)
+    leader.planner = Planner(leader.control, Policy(balance_after=wait), term, observe=False)
+    leader.run(fleet_cache.RESTS_AFTER + 2 * STEP)
+
+    planned: list[object] = []
+    write_health = fleet_health.write_health
+    monkeypatch.setattr(
+        fleet_health, "write_health", lambda *given: planned.append(given) or write_health(*given)
+    )
+    leader.run(fleet_cache.SMALL_PLAN_AGE)
+    assert len(planned) == plans
