@@ -80,7 +80,7 @@ class Planner:
     def _read_fleet(self) -> CachedFleet:
         # Time and calls matter only while something is open.
         is_waiting = self._has_unplaced or self._mover.is_waiting or self._cut_off.is_avoiding
-        return self._fleet_cache.for_plan(is_settled=bool(self._final_run) and not is_waiting)
+        return self._fleet_cache.for_plan(is_final=bool(self._final_run) and not is_waiting)
 
     def _reconcile(self, fleet: Fleet, reading: int) -> PlannerRun:
         if not self._observe:

@@ -42,11 +42,11 @@ class FleetCache:
         """That of `_last`."""
         self._read_at = self._changed_at = 0.0
 
-    def for_plan(self, *, is_settled: bool) -> CachedFleet:
-        """Return the present fleet; `is_settled` means that the last plan has left nothing open."""
+    def for_plan(self, *, is_final: bool) -> CachedFleet:
+        """Return the present fleet; `is_final` means that the last plan has left nothing open."""
         if self._is_large(0):
-            return self._read(_STATES if is_settled else _CALLS, RESTS_AFTER, MAX_AGE)
-        return self._read(_STATES, RESTS_AFTER, SMALL_PLAN_AGE if is_settled else 0.0)
+            return self._read(_STATES if is_final else _CALLS, RESTS_AFTER, MAX_AGE)
+        return self._read(_STATES, RESTS_AFTER, SMALL_PLAN_AGE if is_final else 0.0)
 
     def for_measuring(self, queues: int) -> CachedFleet:
         """Return the present fleet; the measurements of a large one may be `MAX_AGE` old."""
