@@ -4,7 +4,8 @@ A `Flow` or an `App` shares one session with its sockets and handles. The sessio
 two places, for two purposes:
 
 - A cache saves queries. An entry is used for `FRESH` seconds. After that it is renewed without
-  reading the socket, if no network has changed (`current_revision`).
+  reading the socket, if no network has changed (`current_revision`). One such check renews all
+  entries, so a sender of many tasks needs no query for each send.
 - `LastKnown` lets sends continue while the database is unreachable. The first use of a socket reads
   all sockets of its network, so that a send to any of them works in an outage.
 """
@@ -38,6 +39,11 @@ class _CachedSocket(NamedTuple):
     """Revision of the desired state; the socket is unchanged while the revision is."""
     socket: Socket
 
+    def holds_at(self, revision: int) -> bool:
+        """Return whether the socket is the same at this revision."""
+        # Workers report the function of a socket without a new revision.
+        return self.revision == revision and self.socket.task is not None
+
 
 class ClientSession(ProcessBound):
     """The connections of a `Flow`, opened and closed with it. A forked process opens new ones."""
@@ -58,6 +64,8 @@ class ClientSession(ProcessBound):
         self._requester: Requester | None = None
         self._cache: dict[tuple[str, bool, bool], _CachedSocket] = {}
         """By the arguments of `socket`: name, `is_awaited` and `follows`."""
+        self._latest: _CachedSocket | None = None
+        """The entry that was checked last."""
         self._last_known = LastKnown[Socket]()
         """By address."""
         self._last_known_revisions: dict[str, int] = {}
@@ -110,7 +118,7 @@ class ClientSession(ProcessBound):
         """
         control = self.control
         cached = self._cache.get((name, is_awaited, follows))
-        if cached is not None and control.clock.monotonic() < cached.fresh_until:
+        if cached is not None and control.clock.monotonic() < self._fresh_until(cached):
             return cached.socket
         look_up = partial(self._read_socket, name, is_awaited=is_awaited, follows=follows)
         if is_awaited:  # no outcome is recorded in an outage
@@ -119,6 +127,10 @@ class ClientSession(ProcessBound):
         return self._last_known.read(
             control, self.address(name), look_up, f"the first send to {name}"
         )
+
+    def _fresh_until(self, cached: _CachedSocket) -> float:
+        latest = self._latest or cached
+        return latest.fresh_until if cached.holds_at(latest.revision) else cached.fresh_until
 
     def _read_socket(self, name: str, *, is_awaited: bool, follows: bool) -> Socket:
         """Return the present socket, and renew the cache and the last known sockets."""
@@ -129,8 +141,7 @@ class ClientSession(ProcessBound):
 
         # Read before the socket, so that a change in between is noticed the next time.
         revision = current_revision(control)
-        # Workers report the function of a socket without a new revision.
-        if cached is not None and cached.revision == revision and cached.socket.task:
+        if cached is not None and cached.holds_at(revision):
             socket = cached.socket
         else:
             find = sockets.find_target if follows else sockets.find
@@ -139,7 +150,7 @@ class ClientSession(ProcessBound):
                 calls.refuse_unrecorded(control, socket)
 
         self._renew_last_known(socket.network, revision)
-        self._cache[cache_key] = _CachedSocket(fresh_until, revision, socket)
+        self._cache[cache_key] = self._latest = _CachedSocket(fresh_until, revision, socket)
         return socket
 
     def prepare_for_outage(self) -> None:
