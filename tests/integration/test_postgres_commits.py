@@ -8,6 +8,7 @@ from typing import Any
 
 import psycopg2
 import pytest
+from msgspec.structs import replace
 
 from flowctl.features.reports.services.opened_reports import StoppedClock
 from flowctl.model.calls.calls import Call, Event
@@ -76,6 +77,21 @@ def test_recorded_calls_use_the_multi_statement_path(
     assert store.traffic.recorder.commit(later).won == {"c2"}
     assert transactions == [Mode.HOT]
     assert state_of(store) == (2, ["c1", "c2"], ["o2"])
+
+
+def test_a_call_that_a_full_worker_has_returned_takes_one_statement(
+    store: Store, transactions: list[Mode]
+) -> None:
+    recorder = store.traffic.recorder
+    recorder.begin([call("child", parent="sender")])
+    transactions.clear()
+
+    recorder.commit([replace(finished_commit("returned"), may_have_sent=True)])
+    assert transactions == []
+
+    recorder.commit([replace(finished_commit("sender"), may_have_sent=True)])
+    assert transactions == [Mode.HOT]
+    assert [store.traffic.calls.get(id_).outputs for id_ in ("returned", "sender")] == [0, 1]
 
 
 def execute(url: str, statement: str) -> int:

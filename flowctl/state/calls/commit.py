@@ -89,6 +89,7 @@ _launch = attrgetter("launch")
 _pointer = attrgetter("pointer")
 _sent_calls = attrgetter("sent")
 _id = itemgetter(COLUMNS.index("id"))
+_may_have_sent = attrgetter("may_have_sent")
 _requests = attrgetter("requests")
 _place = attrgetter("place")
 _entries = attrgetter("entries")
@@ -130,11 +131,24 @@ class Recorder(Repository):
         """
         cache = self._canvas_cache
         write = partial(write_commit, batch=batch, confirmed=sent, cache=cache, notes=notes)
-        if self._single_statement and _may_be_one_statement(batch, sent, notes):
+        if self._single_statement and self._fits_one_statement(batch, sent, notes):
             committed = self._single_statement.attempt(write)
             if committed is not None:
                 return committed
         return self._commit_in_transaction(write)
+
+    def _fits_one_statement(
+        self, batch: Sequence[Finished], sent: Sequence[Outgoing], notes: CallNotes | None
+    ) -> bool:
+        if not _may_be_one_statement(batch, sent, notes):
+            return False
+
+        # Most redelivered calls were only returned by a full worker, and have sent nothing.
+        return not (any(map(_may_have_sent, batch)) and self._count_sent_earlier(batch))
+
+    @reading
+    def _count_sent_earlier(self, batch: Sequence[Finished]) -> Mapping[str, int]:
+        return count_sent_earlier(self.database, batch)
 
     @idempotent_writing
     def _commit_in_transaction(self, write: Callable[[Database], Committed]) -> Committed:
@@ -182,7 +196,7 @@ def _may_be_one_statement(
     for outcome in batch:
         if (
             outcome.sent
-            or outcome.may_have_sent
+            or (outcome.may_have_sent and outcome.call.attempt > 1)  # it has a record already
             or outcome.requests
             or outcome.place
             or outcome.entries
@@ -330,7 +344,8 @@ def _write_outcomes(
         winners = list(tracked.values())
         new = [outcome for outcome in winners if outcome.call.id in written]
 
-    sent_earlier = count_sent_earlier(database, new)
+    # Before a single statement, the `Recorder` has found none.
+    sent_earlier = {} if isinstance(database, DeferredWrites) else count_sent_earlier(database, new)
     if senders := list(filter(_sent_calls, (*new, *untracked))):
         record_sent_calls(database, senders)
         write_events(database, started_events(senders, database.clock.now()))
