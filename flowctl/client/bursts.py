@@ -127,6 +127,8 @@ def _send(kind: Kind, steps: Sequence[Callable[[], Prepared]]) -> list[_Outcome]
 
 def _is_plain(call: Prepared) -> bool:
     """Return whether a call is one small message, which can be sent again after a refusal."""
+    if call.record.spec.has_period:  # the period chooses the ID, as a key does
+        return False
     first, *others = call.payloads
     return not (others or first.argument) and 0 < len(first.body) <= LARGE
 

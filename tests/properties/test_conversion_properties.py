@@ -147,6 +147,26 @@ def test_no_value_changes(kind: Kind, data: Any) -> None:
 
 
 @pytest.mark.slow
+@settings(max_examples=100)
+@given(st.recursive(SCALARS | UNUSUAL, _ambiguous, max_leaves=5), st.data())
+def test_a_long_list_is_converted_as_its_items_are(kind: Kind, data: Any) -> None:
+    samples = data.draw(st.lists(kind.values, min_size=1, max_size=3))
+    try:
+        item = converter(kind.hint)
+    except Mismatch:
+        return
+
+    def outcome(of_item: Converter) -> Any:
+        try:
+            arrived, body = arrival(list_of(of_item), samples * 16)
+        except Mismatch as error:
+            return str(error)
+        return described(arrived), body
+
+    assert outcome(item) == outcome(item._replace(dump_all=None, load_all=None))
+
+
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(st.recursive(SCALARS | UNUSUAL, _ambiguous, max_leaves=5), st.data())
 def test_a_long_list_gives_what_its_items_give(kind: Kind, data: Any) -> None:

@@ -12,7 +12,7 @@ import types
 import typing
 from collections import abc, defaultdict
 from collections.abc import Callable
-from functools import partial
+from functools import cached_property, partial
 from typing import Any
 
 from flowctl.portable.converters import unknown_fields
@@ -35,7 +35,8 @@ _POSITIONAL = (_Parameter.POSITIONAL_ONLY, _Parameter.POSITIONAL_OR_KEYWORD)
 _STREAMS = (abc.Iterable, abc.Iterator, abc.Generator)
 _STREAMS += (abc.AsyncIterable, abc.AsyncIterator, abc.AsyncGenerator)  # type: ignore[assignment]
 _BATCHES = (list, abc.Sequence, abc.Collection, abc.Iterable)
-_BYTES = ("bytes", "bytearray", "bytes | None", "bytearray | None")
+_BYTES = (bytes, bytearray, bytes | None, bytearray | None)
+"""Without `Annotated`, whose library checks the value and chooses its encoding."""
 
 
 class Signature:
@@ -97,10 +98,6 @@ class Signature:
         if is_batch:
             self._check_batch(inner)
         self._dumps = self._conversions("dump")
-        self._dumps_with_bytes = self._dumps.copy()
-        for name, dump in self._dumps.items():
-            if self.converters[name].name in _BYTES:
-                self._dumps_with_bytes[name] = partial(_keep_large_bytes, dump)
         self._loads = self._conversions("load")
         self.yields: Converter = ANY
         self.result = self._of_result(declared.return_annotation, inner)
@@ -113,6 +110,14 @@ class Signature:
     def dump_with_bytes(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         """Return the same as `dump`, but an argument of large bytes stays bytes, without base64."""
         return self._convert(self._by_name(args, kwargs), self._dumps_with_bytes)
+
+    @cached_property
+    def _dumps_with_bytes(self) -> dict[str, Any]:
+        steps = self._dumps.copy()
+        for parameter in self.parameters:
+            if parameter.name in steps and self._type_of(parameter.annotation) in _BYTES:
+                steps[parameter.name] = partial(_keep_large_bytes, steps[parameter.name])
+        return steps
 
     def _by_name(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         values = {

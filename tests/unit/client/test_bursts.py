@@ -20,7 +20,11 @@ network: shop
 processors:
   p:
     source: {code: "def f(x): return x"}
-    sockets: {f: f, g: f, short: {task: f, queue: {max_length: 5}}}
+    sockets:
+      f: f
+      g: f
+      short: {task: f, queue: {max_length: 5}}
+      daily: {task: f, period: day}
 """
 
 
@@ -73,6 +77,13 @@ def test_each_call_has_its_socket_and_its_value(
 
     assert [queued_as(shop, handle) for handle in handles] == sends
     assert sorted(batches) == [1, 1, 5, 5]
+
+
+@pytest.mark.slow
+def test_the_call_of_a_period_has_the_id_of_that_period(shop: Flow) -> None:
+    days = ["2025-01-01", "2025-01-02", "2025-01-03"]
+    handles = at_once(*map(shop.p.daily.asend, days))
+    assert [handle.id for handle in handles] == [shop.p.daily.send(day).id for day in days]
 
 
 @pytest.mark.slow

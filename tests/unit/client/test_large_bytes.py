@@ -1,5 +1,11 @@
 """A large argument of the type `bytes` is sent without base64."""
 
+from typing import Annotated
+
+import msgspec
+import pydantic
+import pytest
+
 from flowctl import App, LocalFlow
 from flowctl.client.values import payload_of
 from flowctl.model.calls.messages import ObjectPayload
@@ -20,6 +26,16 @@ def forward(count: int) -> None:
         check.send(DATA)
 
 
+@app.task
+def limited(data: Annotated[bytes, pydantic.Field(max_length=2 * LARGE)]) -> int:
+    return len(data)
+
+
+@app.task
+def not_empty(data: Annotated[bytes, msgspec.Meta(min_length=1)] | None) -> bool:
+    return data == DATA
+
+
 def test_large_bytes_arrive_from_programs_and_from_tasks() -> None:
     with LocalFlow() as flow:
         assert check.call(DATA, bytearray(DATA))
@@ -36,3 +52,12 @@ def test_small_bytes_and_those_with_a_key_are_base64() -> None:
     ]
     are_raw = [isinstance(payload_of(request), ObjectPayload) for request in requests]
     assert are_raw == [True, False, False]
+
+
+@pytest.mark.slow
+def test_large_bytes_with_constraints_are_checked_and_arrive() -> None:
+    with LocalFlow():
+        assert not_empty.call(DATA)
+        assert limited.call(b"x" * len(DATA)) == len(DATA)
+        with pytest.raises(TypeError, match="at most"):
+            limited.send(b"x" * 3 * LARGE)
