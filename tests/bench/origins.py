@@ -9,6 +9,7 @@ PARTS_OF_TABLE = {
     "further": ("race",),
     "bulk": ("race",),
     "start": ("startup",),
+    "breadth": ("breadth-embedded", "breadth-servers"),
 }
 """Any other table has the figures of the part with its name, or none."""
 WITHOUT_METHOD = ("main", "servers", "bulk")
@@ -25,7 +26,8 @@ def lines_below(table: str, record: dict[str, Any]) -> str:
     commands = [
         f"`make bench BENCH={_quoted(same)}{origin}" for origin, same in names_by_origin.items()
     ]
-    method = [f"- {line}" for part in parts.values() for line in part.get("method", ())]
+    sentences = dict.fromkeys(line for part in parts.values() for line in part.get("method", ()))
+    method = [f"- {sentence}" for sentence in sentences]
     paragraphs = [commands] if table in WITHOUT_METHOD else [commands, method]
     return "\n\n".join("\n".join(lines) for lines in paragraphs if lines)
 

@@ -11,7 +11,7 @@ from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
 
-from tests.bench.breadth import framework_cases, python_cases, shell_cases
+from tests.bench.breadth import framework_cases, period_cases, python_cases, shell_cases
 from tests.bench.breadth.sites import Site
 from tests.bench.breadth.table import BESIDE, MILLISECONDS, RATIO, table
 from tests.bench.figures import Notes, collect
@@ -19,7 +19,7 @@ from tests.bench.names import EMBEDDED, OURS
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
-CASES = (*python_cases.CASES, *shell_cases.CASES, *framework_cases.CASES)
+CASES = (*python_cases.CASES, *shell_cases.CASES, *period_cases.CASES, *framework_cases.CASES)
 METHOD = (
     "A figure is the CPU time of the client, its commands, the daemons and the servers, less their idle cost.",
     "Rows about many calls, lines or failures have 2,000 of them, and show the time of one.",

@@ -58,7 +58,7 @@ def commands(site: Site) -> Iterator[Row]:
     """Commands on a cluster with many records, beside one that reads almost nothing."""
     run = site.shop.fans.send(COUNT)
     run.result()
-    least = "ls apps", median(site.cost(partial(site.flowctl, "ls", "apps")) for _ in range(3))
+    least = site.command
 
     for line in ("call shop/bare 1", "status", "ls calls", "ls runs", "find 4711", "plan shop:app"):
         yield Row(line, site.cost(partial(site.flowctl, *line.split())), *least)

@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from functools import cached_property
+from functools import cached_property, partial
 from importlib import import_module
 from pathlib import Path
 from statistics import median
@@ -132,6 +132,11 @@ class Site:
             wait(self.shop.bare.send_many(range(5000)))
 
         return "a call of a backlog", median(self.cost(send, 5000) for _ in range(3))
+
+    @cached_property
+    def command(self) -> tuple[str, float]:
+        """The yardstick of commands: one that reads almost nothing."""
+        return "ls apps", median(self.cost(partial(self.flowctl, "ls", "apps")) for _ in range(3))
 
 
 def own_cost(act: Act) -> float:
