@@ -13,6 +13,7 @@ import json
 from collections import abc
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from flowctl.portable.converters import columns
@@ -124,8 +125,7 @@ class _Items:
     def _convert_all(self, convert: Any, lists: list[Any]) -> list[Any]:
         if self._cls is not list:
             raise columns.Irregular
-        flat = columns.flattened(lists, list)
-        return columns.as_lists(lists, flat, convert(self._item, flat))
+        return columns.of_lists(lists, partial(convert, self._item))
 
 
 def _items(convert: Callable[[Any], Any], values: Any) -> list[Any]:
@@ -291,8 +291,8 @@ class _Members:
     def _convert_all(self, convert: Any, dicts: list[Any]) -> list[Any]:
         if self._cls is not dict or not self._has_text_keys:
             raise columns.Irregular
-        flat = columns.flattened(dicts, dict)
-        return columns.as_dicts(dicts, flat, convert(self._values, flat))
+        are_written = convert is columns.load_all
+        return columns.of_dicts(dicts, partial(convert, self._values), are_written=are_written)
 
 
 def _refuse_hidden_values(value: Any) -> None:

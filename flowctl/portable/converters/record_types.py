@@ -8,17 +8,18 @@ constructor does not restore.
 from __future__ import annotations
 
 # A plain send needs none of these. Python 3.11 ignores the list.
-__lazy_modules__ = ["flowctl.portable.converters", "flowctl.portable.formats"]
+__lazy_modules__ = ["flowctl.portable.converters", "flowctl.portable.formats", "inspect"]
 
 import dataclasses
+import inspect
 import json
 import reprlib
 import typing
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from functools import partial
-from itertools import chain, repeat
-from operator import attrgetter, itemgetter
+from functools import cached_property, partial
+from itertools import repeat
+from operator import attrgetter
 from typing import Any
 
 from flowctl.portable.converters import columns, unknown_fields
@@ -167,35 +168,40 @@ class _Record:
 
     def _dump_all(self, values: list[Any]) -> list[Any]:
         if self._is_dict:
-            return self._convert_rows(columns.dump_all, values)
+            fields = columns.fields_of(values, are_written=False)
+        else:
+            columns.require(self._cls, values)
+            attributes = map(getattr, values, repeat("__dict__"), repeat(()))
+            if max(map(len, attributes)) > len(self._parts):
+                raise columns.Irregular
+            fields = {name: list(map(attrgetter(name), values)) for name in self._parts}
 
-        columns.require(self._cls, values)
-        attributes = map(getattr, values, repeat("__dict__"), repeat(()))
-        if max(map(len, attributes)) > len(self._parts):
-            raise columns.Irregular
-
-        fields = {
-            name: columns.dump_all(part, list(map(attrgetter(name), values)))
-            for name, part in self._parts.items()
-        }
-        return columns.as_rows(fields)
+        return columns.as_rows(self._convert_fields(columns.dump_all, fields))
 
     def _load_all(self, written: list[Any]) -> list[Any]:
-        rows = self._convert_rows(columns.load_all, written)
-        return rows if self._is_dict else list(map(self._construct, repeat(self._cls), rows))
+        fields = columns.fields_of(written, are_written=True)
+        fields = self._convert_fields(columns.load_all, fields)
+        if self._is_dict:
+            return columns.as_rows(fields)
+        if not self._takes_positions:
+            return list(map(self._construct, repeat(self._cls), columns.as_rows(fields)))
 
-    def _convert_rows(self, convert: Any, rows: list[Any]) -> list[Any]:
-        """Convert dictionaries that have all fields, in the same order."""
-        columns.require(dict, rows)
-        names = list(rows[0])
-        are_alike = list(chain.from_iterable(rows)) == names * len(rows)
-        if not are_alike or rows[0].keys() != self._parts.keys():
+        try:
+            return list(map(self._cls, *map(fields.__getitem__, self._parts)))
+        except (TypeError, ValueError):  # of its own checks
+            raise columns.Irregular from None
+
+    @cached_property
+    def _takes_positions(self) -> bool:
+        """Whether the constructor takes the fields in their order, which is faster than by name."""
+        parameters = inspect.signature(self._cls).parameters.values()
+        names = [one.name for one in parameters if one.kind is one.POSITIONAL_OR_KEYWORD]
+        return names == list(self._parts)
+
+    def _convert_fields(self, convert: Any, fields: columns.Fields) -> columns.Fields:
+        if fields.keys() != self._parts.keys():
             raise columns.Irregular
-
-        fields = {
-            name: convert(self._parts[name], list(map(itemgetter(name), rows))) for name in names
-        }
-        return columns.as_rows(fields)
+        return {name: convert(self._parts[name], column) for name, column in fields.items()}
 
     def _dump(self, value: Any) -> Any:
         cls = self._cls

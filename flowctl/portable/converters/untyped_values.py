@@ -12,7 +12,7 @@ import sys
 import typing
 from functools import lru_cache, partial
 from importlib import import_module
-from itertools import chain
+from itertools import chain, repeat
 from pathlib import Path
 from typing import Any
 
@@ -29,9 +29,9 @@ from flowctl.portable.formats.unset_marks import has_marks
 
 _UNCHANGED: frozenset[type] = frozenset({str, int, bool, type(None)})
 _SCALARS = _UNCHANGED | {float}
-_JSON = _SCALARS | {dict, list}
 _DEEPEST_COLUMN = 8
-_TUPLES = {"items": [{"type": "tuple"}]}
+_TUPLE = {"type": "tuple"}
+_TUPLES = {"items": [_TUPLE]}
 _ROWS = (_TUPLES, {**_TUPLES, ANNOTATED: True})
 _TEXT_CLASSES = {
     **dict.fromkeys(("datetime", "date", "time", "timedelta"), "datetime"),
@@ -63,31 +63,39 @@ def _plain(value: Any) -> Any:
 
 
 def _plain_column(values: list[Any], depth: int = 0) -> list[Any]:
-    """Return copies of plain JSON values."""
+    """Return what `_plain` returns for each value."""
     classes = set(map(type, values))
-    if not classes <= _JSON or depth > _DEEPEST_COLUMN:
-        raise columns.Irregular
-    if float in classes and not _are_finite([values]):
+    if depth > _DEEPEST_COLUMN:
         raise columns.Irregular
 
-    copies: dict[type, columns.Convert] = {
-        cls: partial(_plain_collections, cls, depth) for cls in classes - _SCALARS
+    conversions: dict[type, columns.Convert] = {
+        cls: partial(_plain_of_class, cls, depth) for cls in classes - _UNCHANGED
     }
-    if not copies:
+    if not conversions:
         return values
-    return copies[classes.pop()](values) if len(classes) == 1 else columns.by_class(values, copies)
+    if len(classes) == 1:
+        return conversions[classes.pop()](values)
+    return columns.by_class(values, conversions)
 
 
-def _plain_collections(cls: type, depth: int, values: list[Any]) -> list[Any]:
-    distinct = dict(zip(map(id, values), values, strict=True))
+def _plain_of_class(cls: type, depth: int, values: list[Any]) -> list[Any]:
+    if cls is float and all(map(math.isfinite, values)):
+        return values
+    if cls is tuple and are_flat_rows(values, tuple) and _are_finite(values):
+        return list(map(Marked, map(list, values), repeat(_TUPLE)))
+    if _text_class_of(cls):
+        return list(map(_plain_scalar, values))
+    if cls not in (dict, list):
+        raise columns.Irregular
+
+    distinct = dict(zip(map(id, values), values, strict=True)).values()
     if len(distinct) < len(values):  # one that contains itself would multiply at each level
-        parts = columns.flattened(list(distinct.values()), cls)
+        parts = chain.from_iterable(map(dict.values, distinct) if cls is dict else distinct)
         if not _SCALARS.issuperset(map(type, parts)):
             raise columns.Irregular
 
-    flat = columns.flattened(values, cls)
-    rebuild = columns.as_dicts if cls is dict else columns.as_lists
-    return rebuild(values, flat, _plain_column(flat, depth + 1))
+    convert = partial(_plain_column, depth=depth + 1)
+    return columns.of_dicts(values, convert) if cls is dict else columns.of_lists(values, convert)
 
 
 def _plain_scalar(value: Any) -> Any:
@@ -135,9 +143,7 @@ def _load_plain(written: Any) -> Any:
 
 
 def _load_plain_column(written: list[Any]) -> list[Any]:
-    if has_marks(written):
-        raise columns.Irregular
-    return written
+    return list(map(_load_plain, written)) if has_marks(written) else written
 
 
 def _restored(written: Any) -> Any:

@@ -108,7 +108,7 @@ class ValueWriter:
         if is_reference(value):  # readers need its `data` as a text
             return {}
 
-        large = {key: text for key, text in self._members(value).items() if len(text) > SMALL}
+        large = {key: text for key, text in self._members(value, body).items() if len(text) > SMALL}
         large.pop(UNSET, None)  # readers remove it only as a list
         rest = len(body) - sum(map(len, large.values()))
 
@@ -116,12 +116,34 @@ class ValueWriter:
         is_enough = len(large) <= _MOST_STORED_MEMBERS and rest <= self._limit // 4 >> 4 * depth
         return large if is_enough else {}
 
-    def _members(self, value: Mapping[Any, Any]) -> dict[Any, bytes]:
+    def _members(self, value: Mapping[Any, Any], body: bytes) -> dict[Any, bytes]:
         """Return the JSON of each member; none if one has NaN, as a result of Celery may."""
+        longest = max(value, key=lambda key: _length(value[key]), default=None)
         try:
-            return {key: self._encode(item).encode() for key, item in value.items()}
+            texts = {
+                key: b"" if key is longest else self._encode(item).encode()
+                for key, item in value.items()
+            }
+            if texts:
+                text = self._cut_out(body, texts, longest)
+                texts[longest] = text or self._encode(value[longest]).encode()
         except ValueError:
             return {}
+        return texts
+
+    def _cut_out(self, body: bytes, texts: dict[Any, bytes], key: Any) -> bytes:
+        """Return the JSON of one member from that of its object, given the JSON of the others.
+
+        It is empty if the object was written in another style.
+        """
+        pairs = [b"%b:%b" % (self._encode(name).encode(), text) for name, text in texts.items()]
+        end = list(texts).index(key) + 1
+        before = b"{" + b",".join(pairs[:end])
+        after = b",".join([b"", *pairs[end:]]) + b"}"
+
+        text = body[len(before) : -len(after)]
+        is_alike = body.startswith(before) and body.endswith(after) and not text[:1].isspace()
+        return text if is_alike else b""
 
     def _reference(self, value: Any) -> Any:
         if is_numpy_number(value):
@@ -174,6 +196,10 @@ class ValueWriter:
         file = open(self._paths[-1], "xb+")  # noqa: SIM115
         share_read_only(file.fileno())  # the worker may be another user
         return value_id, file
+
+
+def _length(value: Any) -> int:
+    return len(value) if type(value) in (list, dict, str) else 0
 
 
 def placeholder(value: Any) -> Any:

@@ -58,6 +58,7 @@ def commands(site: Site) -> Iterator[Row]:
     """Commands on a cluster with many records, beside one that reads almost nothing."""
     run = site.shop.fans.send(COUNT)
     run.result()
+    site.shop.tagged.call(4711)
     least = site.command
 
     for line in ("call shop/bare 1", "status", "ls calls", "ls runs", "find 4711", "plan shop:app"):

@@ -41,6 +41,12 @@ class SpecialRow(Row):
     pass
 
 
+@dataclasses.dataclass
+class Named:
+    id: int = dataclasses.field(kw_only=True)
+    size: int
+
+
 class Entry(TypedDict, total=False):
     id: int
     note: str
@@ -82,6 +88,9 @@ ORDINARY = [
     (dict[str, Any], {"id": 1, "tags": ["a"], "price": 0.5}),
     (Any, {"id": 1, "tags": ["a"], "none": None}),
     (list[float] | None, [0.5]),
+    (Row, Row(1, at=ZONED)),
+    (dict[str, Any], {"id": 1, "place": (52, 13), "at": ZONED, "total": Decimal("1.5")}),
+    (Named, Named(2, id=1)),
 ]
 
 
@@ -101,6 +110,11 @@ def test_ordinary_items_are_converted_together(hint: Any, value: Any) -> None:
         (Row, Row(1), SpecialRow(2)),
         (Row, Row(1), Row(2, at=ZONED)),
         (Row, Row(1), Row(2, tags=[Text("a")])),
+        (Row, Row(1, at=ZONED), Row(2, at=ZONED.astimezone(ZoneInfo("Europe/Berlin")))),
+        (Row, Row(1, at=ZONED), Row(2, at=NOON)),
+        (dict[str, Any], {"a": (1,)}, {"a": [1]}),
+        (dict[str, Any], {"a": NOON}, {"a": NOON.date()}),
+        (dict[str, Any], {"$flowctl_unset": ["a"]}, {"$flowctl_unset": ["a"]}),
         (Entry, {"id": 1, "note": "a"}, {"note": "b", "id": 2}),
         (Entry, {"id": 1, "note": "a"}, {"id": 2}),
         (Model, Model(id=1), Model(id=2, at=ZONED)),
