@@ -417,7 +417,7 @@ def _may_contain(word: str, raw_lines: list[str]) -> list[str]:
 
     The first and the last of successive lines of a call stay, for the time of the lines after them.
     """
-    kept = []
+    kept: list[str] = []
     ending = "\n"  # the fields of the call in the previous line; no line ends so
     last = ""
 

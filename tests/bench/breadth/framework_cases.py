@@ -55,6 +55,7 @@ def http_api(site: Site) -> Iterator[Row]:
             ("HTTP health", lambda _: request("/health"), site.call),
             ("webhook", lambda n: request(hook, json.dumps({"id": n})), site.send),
         ):
+            link.close()  # the server ends a connection that was idle; a request opens a new one
             yield Row(feature, site.each(act, range(1, 61)), *yardstick)
 
         ours = site.each(partial(request, hook), [large] * 5)

@@ -49,7 +49,7 @@ def periods(site: Site) -> Iterator[Row]:
 
 
 def _has_run(app: Any, day: date) -> bool:
-    return any(run.due == str(day) for run in app.list_runs(status="finished", limit=5))
+    return any(run.due == str(day) for run in app.list_runs(status="done", limit=5))
 
 
 def local_periods(site: Site) -> Iterator[Row]:
