@@ -19,7 +19,7 @@ network: lines
 processors:
   a:
     source: {code: "def f(n): return 2 * n"}
-    sockets: {pipe: f, file: f, long: f, large: f, twice: f, keyed: f}
+    sockets: {pipe: f, file: f, long: f, large: f, twice: f, keyed: f, read: f}
 """
 
 
@@ -117,3 +117,20 @@ def test_lines_that_are_called_together_keep_their_order_and_their_keys(shop: Co
         numbers
     )
     assert (unreadable.out.split(), "line 3" in unreadable.err) == (["2", "4"], True)
+
+
+def test_results_that_are_read_together_keep_their_order(shop: Command) -> None:
+    shop.ok("up", "-d")
+    values = [*range(100), "null", 100]
+    sent = shop.ok("send", "a.read", "-", "--each", stdin="".join(f"{n}\n" for n in values)).out
+    ids = sent.split()
+    shop("result", ids[-1], "--wait")
+
+    mixed = shop("result", "-", "--wait", stdin="\n".join([*ids, ids[1][:12], "{", ids[2]]))
+    with start_command(shop, "result", "-") as process:
+        assert answer_to(process, f"{ids[3]}\n".encode()) == b"6"
+    shop.ok("down")
+
+    assert mixed.out.split() == [*(str(2 * n) for n in range(101)), "2"]
+    assert "input 101" in mixed.err
+    assert "expected a call ID" in mixed.err

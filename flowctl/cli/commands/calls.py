@@ -18,7 +18,6 @@ from flowctl.cli.frame import piping, timing
 from flowctl.cli.frame.completion import complete_call
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.line_input import open_input
 from flowctl.cli.frame.output import (
     emit,
     item_writer,
@@ -457,9 +456,8 @@ def result(
             pending.answer = None if wait else answer_of(pending.ids[0])
             _print_stream(session, control, pending, timeout_seconds, StallWatch(control))
             return
-        ids = piping.ids_of(piping.lines_of(open_input(None)))
         with piping.Results(session.flags) as results:
-            failed = sum(results.print(control, answer_of(call_id)) for call_id in ids)
+            failed = piping.print_each(control, results, answer_of)
         if failed:
             raise typer.Exit(exit_codes.FAILED)
 

@@ -20,6 +20,7 @@ from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Payload, SendOptions, as_given
 from flowctl.model.calls.values import JSON, NULL, Value
+from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.output.render.basics.table import builtin
 from flowctl.output.render.calls.call_tables import body_value, exact_body_value
@@ -27,6 +28,7 @@ from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.control import Control
 lazy from flowctl.base.text import texts
 lazy from flowctl.services.calls import balancing, calls, streams
+lazy from flowctl.services.calls.results import plain_results
 lazy from flowctl.services.networks import sockets
 
 AHEAD = 64
@@ -84,6 +86,34 @@ def ids_of(lines: Iterable[str]) -> Iterator[str]:
             except (ValueError, KeyError) as error:
                 raise InvalidInput(f"expected a call ID, got {text[:80]}") from error
         yield text.removeprefix("call/")
+
+
+def print_each(control: Control, results: Results, answer_of: Callable[[str], Answer]) -> int:
+    """Print the result of each call ID on stdin, and return how many have failed.
+
+    The results of the IDs that are at hand are read together; `answer_of` returns the others.
+    """
+    unread: list[str] = []
+    failed = 0
+
+    def print_unread() -> None:
+        nonlocal unread, failed
+        ids, unread = unread, []
+        known = plain_results(control, ids) if len(ids) > 1 else {}
+        for call_id in ids:
+            failed += results.print(control, known.get(CallId(call_id)) or answer_of(call_id))
+
+    try:
+        for call_id in ids_of(lines_of(open_input(None, print_unread))):
+            unread.append(call_id)
+            if len(unread) >= AHEAD:
+                print_unread()
+    except InvalidInput:
+        print_unread()  # those before a line that cannot be read
+        raise
+
+    print_unread()
+    return failed
 
 
 class _Flight:

@@ -4,13 +4,15 @@ If the value entered a network that is used as a processor, the result is the fi
 it.
 """
 
+from collections.abc import Sequence
+
 from flowctl.errors import NotFound
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Answer, Call
-from flowctl.model.ids import CallId
+from flowctl.model.ids import CallId, is_id
 from flowctl.model.states import CallStatus
-from flowctl.services.calls.outcomes import on_record
+from flowctl.services.calls.outcomes import on_record, outcomes
 from flowctl.services.calls.replies import PendingCall, PendingNetwork
 from flowctl.services.control import Control
 lazy from flowctl.services.calls import calls
@@ -67,6 +69,21 @@ def recorded_outcome(control: Control, call: Call) -> Answer:
     )
 
 
+def plain_results(control: Control, names: Sequence[str]) -> dict[CallId, Answer]:
+    """Return at once the `recorded_outcome` of those calls that have a result of their own."""
+    ended = outcomes(control, [CallId(name) for name in names if is_id(name)])
+    return {
+        id_: answer
+        for id_, answer in ended.items()
+        if answer.id == id_ and answer.result and not _is_of_copy(answer.socket)
+    }
+
+
+def _is_of_copy(socket: SocketName) -> bool:
+    """Return whether a socket may be in a network that is used as a processor."""
+    return "-" in processor_of(socket)  # a copy has a name such as `vat-rate`
+
+
 def _receiver(control: Control, call: Call) -> Call:
     """Return the call that has run with an argument from a sender; for other calls, themselves."""
     if call.status is CallStatus.JOINED and call.argument and not call.parent:
@@ -76,7 +93,7 @@ def _receiver(control: Control, call: Call) -> Call:
 
 def _pending_network(control: Control, call: Call) -> PendingNetwork | None:
     """Return the pending call of a network that a call began, if it did."""
-    if "-" not in processor_of(call.socket):  # a copy has a name such as `vat-rate`
+    if not _is_of_copy(call.socket):
         return None
 
     if (socket := embedded.find_entry_socket(control, call)) is None:

@@ -1,5 +1,6 @@
 """The features of tasks with a `period`."""
 
+import logging
 from collections.abc import Iterator
 from datetime import date, timedelta
 from functools import partial
@@ -19,6 +20,9 @@ def periods(site: Site) -> Iterator[Row]:
     nightly = import_module("nightly")
     site.apply("nightly:app")
     site.stack.callback(nightly.app.close)
+    nightly.alone.call(date(2020, 1, 1))
+    site.measure_idle()
+    logging.getLogger("flowctl").setLevel(logging.ERROR)  # `_has_run` reads a cut list on purpose
 
     def backfill(task: str, first: object, last: object, awaited: date, *options: str) -> None:
         span = ("--from", str(first), "--to", str(last))

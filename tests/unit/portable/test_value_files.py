@@ -295,6 +295,20 @@ def test_small_members_of_a_large_object_stay_in_the_message(folder: Folder) -> 
     assert folder.reader.load(body)["order"] == value["order"]
 
 
+@pytest.mark.parametrize("separators", [(",", ":"), (", ", ": "), (",", ": ")])
+@pytest.mark.parametrize("keys", ["x", "xa", "ax", "axb"])
+def test_a_large_member_is_stored_alike_from_any_style_of_json(
+    folder: Folder, keys: str, separators: tuple[str, str]
+) -> None:
+    value = {key: ["y" * LARGE, 1, 2] if key == "x" else {"x": "ü"} for key in keys}
+    given = json.dumps(value, ensure_ascii=False, separators=separators).encode()
+    body = ValueWriter(str(folder.files)).dump(value, given)
+
+    (file,) = folder.files.iterdir()
+    assert file.read_bytes() == json.dumps(value["x"], separators=(",", ":")).encode()
+    assert folder.reader.load(body) == value
+
+
 def test_a_stored_list_names_the_values_inside_it(folder: Folder) -> None:
     body = folder.dump(["x" * LARGE, b"y" * 100_000])
     assert {f"{name}{WRITTEN}" for name in ids_in(body)} == {f.name for f in folder.files.iterdir()}
