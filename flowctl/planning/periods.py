@@ -63,7 +63,7 @@ def due_of(schedule: Schedule, period: Period) -> datetime:
     """Return the due time of a period: the first time of `cron` since its end, or else its end."""
     if not schedule.cron:
         return period.end
-    return next_due(replace(schedule, period=None), period.end - _INSTANT) or period.end
+    return next_due(replace(schedule, period=period.size), period.end - _INSTANT) or period.end
 
 
 def due_time(schedule: Schedule, key: datetime) -> datetime:

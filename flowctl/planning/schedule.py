@@ -17,6 +17,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from cronsim import CronSim, CronSimError
 from msgspec import Struct
+from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import Due
@@ -28,6 +29,7 @@ TOLERANCE = timedelta(seconds=30)
 """A due time is not missed within this time, which covers a change of leaders."""
 AT_ONCE = 1000
 """Maximum due times returned at once."""
+_SECOND = timedelta(seconds=1)
 _INSTANT = timedelta(microseconds=1)
 
 
@@ -181,9 +183,24 @@ def _period_dues(schedule: Schedule, size: PeriodSize, since: datetime) -> Itera
     zone = zone_of(schedule)
     end = Period.containing(size, since, zone).start
     while due := next(_cron_dues(schedule, end - _INSTANT), None) if schedule.cron else end:
+        if due > end and size is not PeriodSize.HOUR and _has_left_its_day(schedule, due):
+            due -= _SECOND
         if due > since:
             yield due
         end = Period.containing(size, due, zone).end
+
+
+def _has_left_its_day(schedule: Schedule, due: datetime) -> bool:
+    """Return whether a jump of the clocks to midnight has moved a due time, as in Greenland.
+
+    The next period would then be the last complete one, and its own would never run.
+    """
+    zone = zone_of(schedule)
+    before, after = (at.astimezone(zone).replace(tzinfo=UTC) for at in (due - _SECOND, due))
+    if after - before <= _SECOND or after.date() == before.date():
+        return False
+    on_the_wall = next(_cron_dues(replace(schedule, timezone="UTC"), before), after)
+    return on_the_wall.date() == before.date()
 
 
 def _cron_dues(schedule: Schedule, since: datetime) -> Iterator[datetime]:

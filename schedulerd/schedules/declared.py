@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from msgspec.structs import replace
 
@@ -13,6 +13,7 @@ from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.stored_schedules import StoredSchedule
 from flowctl.planning import periods
+from flowctl.planning.schedule import next_due
 from flowctl.services.control import Control
 
 
@@ -77,7 +78,7 @@ class DeclaredSchedules:
         if schedule.period:
             # A new time must not pass over a period, and the records keep it from repeating one.
             runs_on = old and old.schedule.period is schedule.period and not old.schedule.paused
-            position = min(old.handled_until, timed_at) if old and runs_on else timed_at
+            position = min(_before_next_period(old), timed_at) if old and runs_on else timed_at
             return StoredSchedule(
                 socket=name, schedule=schedule, timed_at=timed_at, handled_until=position
             )
@@ -90,3 +91,12 @@ class DeclaredSchedules:
             timed_at=timed_at,
             handled_until=max(last, timed_at) if last else timed_at,
         )
+
+
+def _before_next_period(stored: StoredSchedule) -> datetime:
+    """Return a position from which any cron expression runs the period that is owed next."""
+    with suppress(InvalidInput):  # a time zone that this host does not know
+        if due := next_due(stored.schedule, stored.handled_until):
+            owed = periods.last_complete(stored.schedule, due)
+            return min(stored.handled_until, owed.end - timedelta(microseconds=1))
+    return stored.handled_until

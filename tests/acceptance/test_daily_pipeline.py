@@ -11,6 +11,7 @@ from tests.support.cluster import TIMEOUT, until
 from tests.support.cluster_fixtures import start_cluster
 from tests.support.nightly import ZONE, Pipeline, day, once
 from tests.support.pages import ROOT
+from tests.support.projects import write
 
 RANGE = ("--from", str(day(0)), "--to", str(day(89)))
 SPOILED = ("--from", str(day(16)), "--to", str(day(25)))
@@ -107,3 +108,62 @@ def test_the_tests_of_the_example_pass() -> None:
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     assert "3 passed" in done.stdout
+
+
+WAITING = """
+import sys
+from datetime import date
+from pathlib import Path
+
+from flowctl import App, Composition, Retry
+
+app = App("waiting", python=sys.executable, source=dict(dependencies="none"), concurrency=2)
+
+@app.task(period="day", ready_by="1s", limit={{"concurrency": 2}})
+def daily(day: date) -> Composition[str]:
+    return load.s(day).options(deadline="1h")
+
+@app.task
+def load(day: date) -> str:
+    if not Path({folder!r}, "arrived").exists():
+        raise Retry("no file of munich", after=0.5)
+    with Path({folder!r}, "ledger").open("a") as ledger:
+        ledger.write(f"{{day}}\\n")
+    return "x" * 2_000_000
+
+@app.task
+def ask(day: date) -> Composition[int]:
+    return daily.s(day) | count
+
+@app.task
+def count(table: str) -> int:
+    return len(table)
+
+@app.task(period="day", after=daily)
+def report(day: date, table: str) -> int:
+    return len(table)
+"""
+
+
+def test_a_late_day_has_an_alert_until_it_is_good_and_a_step_waits_for_it(
+    request, tmp_path, monkeypatch
+) -> None:
+    cluster = start_cluster(request, "servers", env={"FLOWCTL_TIME_SCALE": "0.1"})
+    monkeypatch.chdir(write(tmp_path, {"waiting.py": WAITING.format(folder=str(tmp_path))}))
+    cluster.flowctl("apply", "waiting:app", "--wait")
+    late = datetime.now(UTC).date() - timedelta(days=2)
+
+    def alerts() -> str:
+        return str([one for one in cluster.json("alerts", "ls")["items"] if str(late) in str(one)])
+
+    cluster.flowctl("send", "daily", f'"{late}"')
+    until(lambda: "waits at load: no file of munich" in alerts(), "the alert with its reason")
+    asking = cluster.flowctl("send", "ask", f'"{late}"').strip()
+    until(lambda: f"is running for {late}" in cluster.flowctl("trace", asking), "the waiting step")
+
+    (tmp_path / "arrived").touch()
+    until(lambda: alerts() == "[]", "the end of the alert")
+    cluster.flowctl("wait", "run", asking)
+    assert cluster.json("result", asking) == 2_000_000
+    assert cluster.json("call", "report", f'"{late}"') == 2_000_000
+    assert (tmp_path / "ledger").read_text().split().count(str(late)) == 1

@@ -606,3 +606,20 @@ def test_a_range_can_be_named_by_the_calendar(plain):
     assert ends("2026-02") == ("2026-02-01", "2026-02-28")
     with pytest.raises(InvalidInput, match='invalid day "20261301"'):
         ends("20261301")
+
+
+def test_an_earlier_cron_on_the_first_day_omits_no_period(floor):
+    floor.schedule(cron="0 20 * * *", period=PeriodSize.DAY)
+    floor.after(60)
+    floor.schedule(cron="0 2 * * *", period=PeriodSize.DAY)
+    floor.after(1)
+    assert [message.body for message in floor.take()] == [b'"2026-03-09"']
+
+
+@pytest.mark.slow
+def test_a_jump_of_the_clocks_to_midnight_omits_no_period(plain):
+    days = {"period": PeriodSize.DAY, "timezone": "America/Nuuk", "catchup": Catchup.ALL}
+    plain.schedule(cron="30 23 * * *", **days)
+    plain.after(21 * 86400)
+    ran = [message.body.decode() for message in plain.take()]
+    assert ran == [f'"2026-03-{day:02}"' for day in range(9, 30)]
