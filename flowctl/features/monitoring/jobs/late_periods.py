@@ -1,12 +1,14 @@
 """Measures the periods that are not good by their `ready_by`.
 
-Nothing is read before the next such time, unless a period is late or the desired state has changed.
+While no period is late, it reads at the next such time, after a change of the desired state, and
+once a minute: a send or a replay can open a past period.
 """
 
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 
+from flowctl.base.daemons.time_scale import scaled
 from flowctl.base.text.environments import environment_in_name
 from flowctl.errors import InvalidInput
 from flowctl.features.alerts.rules.alerts import Subject
@@ -26,6 +28,7 @@ lazy from flowctl.services.calls.period_states import PeriodReader
 KIND = "period"
 WATCHED = {PeriodSize.HOUR: 24, PeriodSize.DAY: 7, PeriodSize.WEEK: 4, PeriodSize.MONTH: 3}
 """How many of the latest periods can have an alert."""
+_QUIET_PAUSE = 60.0
 
 
 class LatePeriodMeter:
@@ -69,6 +72,8 @@ class LatePeriodMeter:
 
         self._revision = model.revision
         is_quiet = is_on_time and not readings
+        if promised:
+            next_times.append(now + timedelta(seconds=scaled(_QUIET_PAUSE)))
         self._quiet = (now, min(next_times, default=None)) if is_quiet else None
         return readings
 
