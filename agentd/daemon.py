@@ -268,6 +268,8 @@ class Daemon:
         if now >= self._next_touch:
             self._next_touch = now + HEARTBEAT_PAUSE
             self._renew_heartbeat()
+        elif self._state_sync.lookout.is_alarmed != self._is_alarmed:
+            self._show_watching()
         if now >= self._next_spare:
             self._keep_spare(now)
 

@@ -21,6 +21,11 @@ SOON = 10.0
 """Seconds before its time from which a timer needs a leading scheduler."""
 WARY_FOR = 30.0
 """Seconds for which workers keep checking their timers after one was neglected."""
+PAUSE, SHORT_PAUSE = 4.0, 2.0
+"""Most seconds between checks, and the same while a timer is due `SOON`.
+
+Without a scheduler, a timer is then at most five seconds late.
+"""
 VALID_FOR = 7.0
 """Seconds for which a check holds: the thread that makes them may hang in a statement."""
 
@@ -32,6 +37,8 @@ class Lookout:
         self._clock = clock
         self._calm_until = -inf
         self._wary_until = -inf
+        self.due = inf
+        """The latest time for the next `check`."""
 
     @property
     def is_calm(self) -> bool:
@@ -52,8 +59,14 @@ class Lookout:
 
     def _check(self, control: Control) -> None:
         now = self._clock.monotonic()
-        if _are_timers_neglected(control):
-            self._wary_until = now + WARY_FOR
+        self.due = now + PAUSE
+
+        left = control.store.timers.seconds_left()
+        if left is not None and left <= SOON:
+            self.due = now + SHORT_PAUSE
+            if left < -OVERDUE or not _has_leader(control):
+                self._wary_until = now + WARY_FOR
+
         is_calm = now >= self._wary_until
         self._calm_until = now + VALID_FOR if is_calm else -inf
 
@@ -62,9 +75,6 @@ class Lookout:
         self._calm_until = -inf
 
 
-def _are_timers_neglected(control: Control) -> bool:
-    left = control.store.timers.seconds_left()
-    if left is None or left > SOON:
-        return False
+def _has_leader(control: Control) -> bool:
     lease = control.store.scheduling.lease()
-    return left < -OVERDUE or lease is None or lease.expires_at < control.clock.now()
+    return lease is not None and lease.expires_at >= control.clock.now()

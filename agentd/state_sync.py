@@ -177,7 +177,7 @@ class StateSync(threading.Thread):
 
     def _seconds_until_read(self) -> float:
         """Return the seconds until the next read; queued updates do not delay it."""
-        due = self._revision_read_at + self._read_interval
+        due = min(self._revision_read_at + self._read_interval, self.lookout.due)
         if self._changed.is_set():
             due = min(due, self._read_after[0])
         return max(0.0, due - self._clock.monotonic())

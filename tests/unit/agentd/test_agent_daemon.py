@@ -71,3 +71,24 @@ def test_worker_that_exits_before_being_watched_counts_as_started() -> None:
         daemon._run_once()
     assert machine.deployments[key].worker is None
     assert machine.deployments[key].note == "worker exited with code 1\nno memory"
+
+
+def test_workers_learn_of_neglected_timers_also_right_after_a_heartbeat() -> None:
+    did: list[object] = []
+    worker_processes: Any = SimpleNamespace(
+        show_watching=lambda is_watching: did.append(is_watching), read_reports=dict,
+        notify_workers=lambda: did.append("ring"), renew_heartbeat=lambda: True,
+        keep_spare=lambda _python: None,
+    )  # fmt: skip
+    lookout = SimpleNamespace(is_calm=True, is_alarmed=False)
+    others: Any = SimpleNamespace(is_alive=lambda: True, send=lambda _letter: None, lookout=lookout)
+    daemon = Daemon(
+        Machine("h1", jitter=lambda: 1.0), worker_processes, state_sync=others, watcher=others,
+        inbox=SimpleQueue(),
+        builders=Builders(lambda _: SITE, SimpleQueue()), clock=SystemClock(),
+    )  # fmt: skip
+    daemon._tick()
+
+    lookout.is_calm, lookout.is_alarmed = False, True
+    daemon._tick()
+    assert did == [True, False, "ring"]

@@ -20,7 +20,7 @@ from agentd.machine.daemon_actions import (
     ReportWorker,
 )
 from agentd.machine.inputs import AssignmentsRead, DatabaseUnavailable, Key
-from agentd.state_sync import POLL, StateSync, describe_agent
+from agentd.state_sync import POLL, REST, StateSync, describe_agent
 from agentd.supervisor.event_sources import QueueItem
 from flowctl.base.config.settings import load
 from flowctl.errors import FlowError, NotFound, SchemaMismatch, StateUnavailable
@@ -412,3 +412,18 @@ def test_a_cancellation_is_passed_on_without_listing_the_assignments(bench: Benc
 
     assert bench.turn() == [AssignmentsRead((make_assignment(),), Desired.RUNNING, 7)]
     assert len(bench.store.calls_to("assignments")) == 1
+
+
+@pytest.mark.parametrize(("left", "pause"), [(None, 4.0), (3.0, 2.0)])
+def test_timers_are_checked_in_time_whatever_is_read_in_between(
+    bench: Bench, left: float | None, pause: float
+) -> None:
+    checks: list[float] = []
+    bench.store.seconds_left = lambda: checks.append(bench.clock.at) or left
+    bench.store.scheduling = SimpleNamespace(lease=lambda: None)
+    bench.state_sync._read_interval = REST
+    for turn in range(17):
+        if turn == 5:  # too early for a check
+            bench.state_sync._on_change()
+        bench.turn()
+    assert checks[1] - checks[0] == pause
