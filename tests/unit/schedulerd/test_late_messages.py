@@ -21,7 +21,7 @@ def test_messages_to_a_former_name_are_moved_for_some_minutes(
     declare(parse={})
     sync = QueueSync(control, FlowCache(control), 30.0)
     sync.run()
-    assert sync.rest() == LONGEST
+    assert sync.rest() == 30.0
     control.store.renaming.processor("shop", "parse", "read")
     sync.run()
     for number in range(3):

@@ -14,4 +14,4 @@ def test_queued_runs_replace_the_note_that_none_is_open() -> None:
 def test_a_run_that_began_during_a_slow_search_is_as_old_as_its_duration() -> None:
     run = ListedRun("r", "shop", "tasks.price", 1, 0, 1, began_at=stores.NOON, seconds=2.4)
     (row,) = run_lists.runs([run], stores.NOON).rows
-    assert row[5:7] == ("2s", "2.4s")
+    assert row[6:8] == ("2s", "2.4s")
