@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
@@ -22,6 +23,8 @@ def test_ninety_days_run_once_and_ten_are_repaired_after_the_retention(
     request, tmp_path, monkeypatch
 ) -> None:
     cluster = start_cluster(request)
+    request.addfinalizer((stack := ExitStack()).close)
+    control = stack.enter_context(cluster.control())
     files = Pipeline(tmp_path)
     monkeypatch.chdir(files.project)
     cluster.flowctl("apply", "night_sales:app", "--wait")
@@ -29,6 +32,9 @@ def test_ninety_days_run_once_and_ten_are_repaired_after_the_retention(
 
     def backfill(*options: str) -> dict:
         return cluster.json("schedule", "backfill", "sales/daily", *options)
+
+    def have_ended() -> bool:  # a command for each look would take the time of the daemons
+        return not control.store.backfills.find()
 
     def days() -> int:
         return files.ran("daily").total()
@@ -51,15 +57,15 @@ def test_ninety_days_run_once_and_ten_are_repaired_after_the_retention(
     assert days() < 90
 
     cluster.daemons["s1"].kill()
-    backfill("--resume", "--at-once", "8")
-    until(lambda: not backfill()["backfills"], "the end of the backfill")
+    backfill("--resume", "--at-once", "16")
+    until(have_ended, "the end of the backfill")
     for task in ("daily", "clean-a", "clean-b", "publish", "train"):
         assert files.ran(task) == {**once(*range(90)), yesterday: 1}, task
     assert files.ran("weekly") == once(*range(0, 84, 7))
 
     files.clear()
     backfill("--from", str(day(3)), "--to", str(day(3)), "--again", "--from-step", "publish", "-y")
-    until(lambda: not backfill()["backfills"], "the end of the repeated step")
+    until(have_ended, "the end of the repeated step")
     assert [files.ran(task) for task in ("clean-a", "publish", "weekly")] == [{}, once(3), once(0)]
 
     cluster.flowctl("gc", "--keep", "calls=1s", "-y")
@@ -79,12 +85,13 @@ def test_ninety_days_run_once_and_ten_are_repaired_after_the_retention(
         backfill("--cancel")
         assert cluster.json("schedule", "backfill", "sales/weekly")["backfills"] == []
         backfill(*SPOILED, "--again", "-y")
-    until(lambda: not backfill()["backfills"], "the end of the repair")
+    until(have_ended, "the end of the repair")
 
     assert files.ran("publish") == files.ran("train") == once(*range(16, 26))
     assert files.ran("weekly") == once(14, 21)
     assert [files.report(day(number)) for number in (7, 14, 21, 28)] == [14, 104, 104, 14]
 
+    assert backfill()["backfills"] == []
     grid = cluster.json("periods", "sales/daily", *RANGE)
     assert [item["state"] for item in grid["items"]] == ["good"] * 90
     for width in (80, 200):

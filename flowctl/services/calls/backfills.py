@@ -359,6 +359,11 @@ def _range(schedule: Schedule, start: str, end: str, now: datetime) -> tuple[dat
             f"the start {due_text(schedule, first)} is in the future",
             remedy="give a past time; the schedule runs the future ones",
         )
+    if first > last and start == end:
+        raise InvalidInput(
+            f'the clocks skip "{start}" in {schedule.timezone}',
+            remedy="give a time before or after it",
+        )
     if first > last:
         raise InvalidInput(f'the start "{start}" is after the end "{end}"', remedy="swap them")
     return first, min(last, now + _LONGEST_GAP)

@@ -26,6 +26,7 @@ from tests.support.screen import home, shop
 EXAMPLES: dict[str, list[list[str]]] = {
     "restore": [["shop@1", "-y"]],
     "replay": [["--ran-by", "shop/parse@1", "-y"]],
+    "schedule backfill": [["store.do", "--from", "3d"]],
     "library insert": [["webhook", "--into", "shop"]],
     "library update": [["mine", "-y"]],
     "gc": [
@@ -68,7 +69,9 @@ def full_state(control: Control) -> dict[str, Any]:
 def flowctl(tmp_path: Path) -> Command:
     """A home in which there is something to remove, to keep and to move."""
     with home(tmp_path / "home") as made:
-        made.apply(shop())
+        recipe = shop()
+        recipe["processors"]["store"]["sockets"] = {"do": {"task": "do", "cron": "@daily"}}
+        made.apply(recipe)
         control = made.control.for_user("cli", "flowctl test")
         socket = sockets.find(control, "parse.do")
         calls.send(control, socket, [calls.json_payload("1"), calls.json_payload("2")])

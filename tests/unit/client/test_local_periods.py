@@ -83,6 +83,11 @@ wrong = App("wrong")
 
 @wrong.task(period="day")
 def number(day: int) -> None: ...
+
+single = App("single")
+
+@single.task(period="week", after=daily)
+def total(monday: date, amount: int) -> None: ...
 """
 
 
@@ -259,6 +264,8 @@ def test_a_bad_period_changes_nothing(sales, local):
         sales.weekly.send(DAY)
     with pytest.raises(InvalidInput, match="has not ended"):
         backfill(local, "daily", "2025-10-26", "2999-01-01")
+    with pytest.raises(InvalidInput, match="the clocks skip"):
+        backfill(local, "hourly", "2025-03-30T02:00", "2025-03-30T02:00")
     assert records(local, "daily") == records(local, "weekly") == []
 
 
@@ -267,6 +274,8 @@ def test_a_function_needs_a_parameter_for_its_period(sales):
         recipe_of_app(sales.bad, ".")
     with pytest.raises(InvalidInput, match="but it is `day: int`"):
         recipe_of_app(sales.wrong, ".")
+    with pytest.raises(InvalidInput, match="`amount: int` receives a list"):
+        recipe_of_app(sales.single, ".")
 
 
 @pytest.mark.parametrize(
