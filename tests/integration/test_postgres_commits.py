@@ -16,6 +16,7 @@ from flowctl.model.calls.commits import CallNotes, Committed, Finished
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
+from flowctl.model.cluster.access import Role
 from flowctl.model.states import CallStatus
 from flowctl.state.calls import commit
 from flowctl.state.db.bulk_sql import delete_rows, insert_new
@@ -24,8 +25,9 @@ from flowctl.state.db.drivers import Mode
 from flowctl.state.db.postgres_commit import MANY_CALLS
 from flowctl.state.store import Store, open_store
 from tests.servers.postgres import PostgresServer
+from tests.support.accounts import Team
 from tests.support.canvases import launch_commit, pipeline, step, success_commit
-from tests.support.stores import NOON, call, empty, finished_commit, outgoing
+from tests.support.stores import NOON, apply, call, empty, finished_commit, outgoing, shop
 from tests.support.transactions import recorded_transactions
 
 
@@ -219,6 +221,19 @@ def test_the_record_of_another_start_takes_a_transaction(
     committed = recorder.commit([retry], notes=CallNotes(worker="w1", released=["c1"]))
     assert transactions == [Mode.HOT]
     assert committed.won == ({"c1"} if later.attempt == 1 else set())
+
+
+def test_notes_take_one_statement_with_the_account_of_an_agent(
+    shared_postgres: PostgresServer,
+) -> None:
+    with closing(Team(shared_postgres)) as team:
+        apply(team.owner, shop())
+        team.add("noting_agent", Role.AGENT)
+        with team.store("noting_agent") as agent:
+            record = with_long_calls(agent)
+            transactions = recorded_transactions(agent)
+            assert record() == Committed({"ends", "short"}, leased={"small", "large", "waits"})
+            assert transactions == []
 
 
 def test_a_statement_takes_no_lease_of_another_worker(store: Store) -> None:
