@@ -13,6 +13,7 @@ from flowctl.model.addresses import (
     split_name,
 )
 from flowctl.model.networks.flow import NetworkSpec, Socket
+from flowctl.model.networks.period_needs import has_split_hours
 from flowctl.model.networks.schedule import Schedule
 
 
@@ -44,6 +45,12 @@ class PeriodGraph:
         """Return the names in the `after` of a task that mean no single task with a period."""
         pairs = zip(self.schedules[name].after, self.upstream[name], strict=True)
         return [text for text, task in pairs if task is None]
+
+    def misaligned(self, name: QueueName) -> list[QueueName]:
+        """Return the needed tasks whose periods do not begin and end with those of a task."""
+        own = self.schedules[name]
+        needed = filter(None, self.upstream[name])
+        return [task for task in needed if has_split_hours(own, self.schedules[task])]
 
     def circle(self) -> list[QueueName]:
         """Return tasks of which each needs the next, and the last is the first; or none."""

@@ -6,6 +6,7 @@ needs the same date in another time zone. Hours overlap by their moments.
 
 import re
 from datetime import UTC, datetime, time, timedelta, tzinfo
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from flowctl.model.networks.periods import Period
 from flowctl.model.networks.schedule import PeriodSize, Schedule
@@ -14,6 +15,9 @@ from flowctl.portable.tasks.durations import seconds_of
 _SIZES = tuple(PeriodSize)
 _TIME_OF_DAY = re.compile(r"([01]?[0-9]|2[0-3]):([0-5][0-9])")
 _LONGEST_WAIT = timedelta(days=366)
+_SEASONS = datetime(2026, 1, 1, tzinfo=UTC), datetime(2026, 7, 1, tzinfo=UTC)
+SPLIT_HOURS = "their time zones differ by a part of an hour, so an hour would lie in two periods"
+SAME_ZONE = "give both tasks the same timezone"
 
 
 def overlapping(period: Period, size: PeriodSize, zone: tzinfo) -> list[Period]:
@@ -30,6 +34,22 @@ def overlapping(period: Period, size: PeriodSize, zone: tzinfo) -> list[Period]:
     while (following := periods[-1].following).start < end:
         periods.append(following)
     return periods
+
+
+def has_split_hours(own: Schedule, other: Schedule) -> bool:
+    """Return whether an hour of one schedule lies in two periods of the other.
+
+    >>> hours = Schedule(period=PeriodSize.HOUR)
+    >>> has_split_hours(Schedule(period=PeriodSize.DAY, timezone="Asia/Kolkata"), hours)
+    True
+    """
+    if PeriodSize.HOUR not in (own.period, other.period) or own.timezone == other.timezone:
+        return False
+    try:
+        first, second = ZoneInfo(own.timezone), ZoneInfo(other.timezone)
+    except ZoneInfoNotFoundError, ValueError:  # another check reports it
+        return False
+    return any(at.astimezone(first).minute != at.astimezone(second).minute for at in _SEASONS)
 
 
 def needs_several(own: PeriodSize, other: PeriodSize) -> bool:

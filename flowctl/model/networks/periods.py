@@ -55,6 +55,11 @@ class Period(Struct, frozen=True):
         return 0 < due_at.microsecond <= len(_SIZES)
 
     @staticmethod
+    def key_microsecond(size: PeriodSize) -> int:
+        """Return what the keys of all periods of a size have in common."""
+        return _SIZES.index(size) + 1
+
+    @staticmethod
     def of_key(key: datetime, zone: tzinfo) -> Period:
         """Return the period that has a `key`."""
         size = _SIZES[key.microsecond - 1]
@@ -73,7 +78,7 @@ class Period(Struct, frozen=True):
         start = self.start
         if self.size is not PeriodSize.HOUR:
             start = DATETIME[0].combine(self.first_day, time(), UTC)
-        return start.replace(microsecond=_SIZES.index(self.size) + 1)
+        return start.replace(microsecond=Period.key_microsecond(self.size))
 
     @property
     def first_day(self) -> date:

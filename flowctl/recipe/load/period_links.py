@@ -6,7 +6,7 @@ from flowctl.model.addresses import QueueName, processor_of, short_name_of, sock
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.period_graph import PeriodGraph, schedules_in, task_name
-from flowctl.model.networks.period_needs import read_ready_by
+from flowctl.model.networks.period_needs import SAME_ZONE, SPLIT_HOURS, read_ready_by
 from flowctl.model.networks.schedule import PeriodSize, Schedule
 from flowctl.recipe.syntax.diagnostics import Notes
 
@@ -19,6 +19,9 @@ def check_period_links(spec: NetworkSpec, notes: Notes) -> None:
         if schedule.period:
             _check_ready_by(_path(name), schedule, notes)
             _check_names(spec, graph, name, notes)
+            for other in graph.misaligned(name):
+                problem = f"cannot run after {task_name(other, name)}: {SPLIT_HOURS}"
+                notes.add(f"{_path(name)}.after", problem, SAME_ZONE)
         elif not notes.has(f"{_path(name)}.period"):
             for key in (key for key in ("after", "ready_by") if getattr(schedule, key)):
                 notes.add(f"{_path(name)}.{key}", f'"{key}" requires a period', "add period")

@@ -21,7 +21,7 @@ lazy from flowctl.services.cluster import fleet
 def declared_by(control: Control, socket: Socket) -> StoredSchedule:
     """Return the schedule that a socket declares, also if no scheduler has copied it yet."""
     assert socket.spec.schedule is not None
-    last = control.store.scheduling.last_fire(socket.queue)
+    last = control.store.scheduling.last_fire(socket.queue, size=socket.spec.schedule.period)
     last = last and due_time(socket.spec.schedule, last)
     return StoredSchedule(
         socket=socket.queue,
@@ -70,6 +70,8 @@ def rows_of(control: Control, schedules: Sequence[StoredSchedule]) -> list[Sched
 
         is_hidden = stored.key and stored.socket in hidden
         last_run = last_runs.get(stored.fire_name)
+        if last_run and (size := stored.schedule.period):
+            last_run = control.store.scheduling.last_fire(stored.socket, called=True, size=size)
         row = ScheduleRow(
             socket_of(stored.socket),
             network_of(stored.socket),

@@ -1,4 +1,4 @@
-"""Refuses a plan after which an `after` between networks would name nothing, or form a circle."""
+"""Refuses a plan after which an `after` between networks would be invalid, such as a circle."""
 
 from collections.abc import Iterator, Sequence
 
@@ -6,6 +6,7 @@ from flowctl.errors import FlowError, NotFound, Refused
 from flowctl.model.addresses import address_of_queue, network_of, split_name
 from flowctl.model.networks.flow import NetworkSpec, SocketSpec
 from flowctl.model.networks.period_graph import PeriodGraph, schedules_in
+from flowctl.model.networks.period_needs import SAME_ZONE, SPLIT_HOURS
 from flowctl.services.control import Control
 from flowctl.services.networks.plans import Plan
 
@@ -44,6 +45,11 @@ def _refusals(spec: NetworkSpec, before: PeriodGraph, after: PeriodGraph) -> Ite
     for name in after.schedules:
         known = before.unknown(name) if name in before.schedules else []
         address = address_of_queue(name)
+        for other in after.misaligned(name):
+            if spec.name in (network_of(name), network_of(other)):
+                message = f"{address} cannot run after {address_of_queue(other)}: {SPLIT_HOURS}"
+                yield Refused(message, remedy=SAME_ZONE)
+
         for text in (text for text in after.unknown(name) if text not in known):
             network = split_name(text)[0]
             if network_of(name) == spec.name:

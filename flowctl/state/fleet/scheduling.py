@@ -23,6 +23,8 @@ from flowctl.model.cluster.due_records import DueOutcome, DueRecord
 from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.fleet import Lease
 from flowctl.model.cluster.reports import Fire, Sample
+from flowctl.model.networks.periods import Period
+from flowctl.model.networks.schedule import PeriodSize
 from flowctl.model.networks.stored_schedules import id_in
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks, insert_rows, look_up
@@ -170,14 +172,21 @@ class Scheduling(Repository):
         return dict(look_up(self.database, query, [(run_id,) for run_id in run_ids]))
 
     @reading
-    def last_fire(self, socket: QueueName, *, called: bool = False) -> datetime | None:
-        """Return the latest handled due time of a socket; with `called` the latest one that ran."""
-        query = FireRow.select(fn.MAX(FireRow.due_at).python_value(_maybe_moment))
+    def last_fire(
+        self, socket: QueueName, *, called: bool = False, size: PeriodSize | None = None
+    ) -> datetime | None:
+        """Return the latest handled due time of a socket; with `called` the latest one that ran.
+
+        With `size`, that is the key of such a period: the task may have had others.
+        """
         where = [FireRow.socket == socket]
         if called:
             where.append(FireRow.call_id != "")
-        last: datetime | None = self.database.rows(query.where(*where))[0][0]
-        return last
+        if size:
+            where.append(
+                SQL(f"due_at - due_at / 1000000 * 1000000 = {Period.key_microsecond(size)}")
+            )
+        return self._nth_latest(1, *where)
 
     @reading
     def last_fires(self) -> dict[str, datetime]:

@@ -89,6 +89,9 @@ def test_a_week_keeps_its_result_while_a_repeated_day_fails(night) -> None:
     outdated, other = night.local.periods(night.sales.weekly, day(0), day(13))
     assert (outdated.state, other.state) == ("outdated", "good")
     assert outdated.reason == "daily 2025-02-04, daily 2025-02-05 ran again"
+    _, (week, failed, *_) = why_period.explain(night.control, "sales/weekly", str(day(0)))
+    assert (week.remedy, failed.text.endswith("a row has no amount")) == ("", True)
+    assert failed.remedy.endswith("daily --from 2025-02-05 --to 2025-02-05")
 
     broken.unlink()
     night.local.backfill(night.sales.daily, day(0), day(13))

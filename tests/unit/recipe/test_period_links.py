@@ -27,6 +27,11 @@ def test_after_is_a_name_or_a_list(after) -> None:
         ({"period": "day", "after": "c"}, {}, 'there is no task "c"'),
         ({"period": "day", "after": "b"}, {"every": "1h"}, "b has no period"),
         ({"every": "1h", "after": "b"}, {"period": "day"}, '"after" requires a period'),
+        (
+            {"period": "day", "after": "b", "timezone": "Asia/Kolkata"},
+            {"period": "hour"},
+            "two periods",
+        ),
         ({"period": "day", "ready_by": "7 am"}, {}, 'invalid ready_by "7 am"'),
         ({"period": "hour", "ready_by": "07:00"}, {}, "an hour cannot be ready by a time"),
     ],

@@ -26,6 +26,9 @@ def test_a_task_of_another_network_must_exist_and_stay(control: Control) -> None
     apply(control, forecast, recipe("sales", period="day"))
     with pytest.raises(Refused, match=r"forecast/p\.daily runs after sales/daily"):
         apply(control, recipe("sales", every="1h"))
+    apply(control, recipe("sales", period="hour", timezone="Europe/Berlin"))
+    with pytest.raises(Refused, match="an hour would lie in two periods"):
+        apply(control, recipe("sales", period="hour", timezone="Asia/Kolkata"))
     with pytest.raises(Refused, match="a circle through several networks"):
         apply(control, recipe("sales", period="day", after="forecast/daily"))
 

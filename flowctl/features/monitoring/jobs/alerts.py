@@ -339,7 +339,11 @@ class AlertMonitor:
             if socket_state.should_run(processor, socket.name)
         ]
 
-        fires = self._control.store.scheduling.last_fires() if due else {}
+        scheduling = self._control.store.scheduling
+        fires: dict[str, datetime | None] = {**scheduling.last_fires()} if due else {}
+        for socket in due:
+            if size := socket.spec.schedule and socket.spec.schedule.period:
+                fires[socket.queue] = scheduling.last_fire(socket.queue, size=size)
         late = {
             socket.queue: seconds_overdue(socket, fires.get(socket.queue), now) for socket in due
         }

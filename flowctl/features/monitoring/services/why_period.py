@@ -34,9 +34,14 @@ def explain(control: Control, address: str, text: str) -> tuple[str, list[Findin
 
     causes: list[_Cause] = []
     for state in (problems or grid.periods)[:_MOST_NAMED]:
-        causes.append(_cause(grid.task, grid.address, state))
-        if state.record.outcome in (DueOutcome.MISSING, DueOutcome.BLOCKED):
-            causes += _lacking(control, socket, state)
+        sentence, command = _cause(grid.task, grid.address, state)
+        waits = state.is_outdated or state.record.outcome in (
+            DueOutcome.MISSING,
+            DueOutcome.BLOCKED,
+        )
+        lacking = list(_lacking(control, socket, state)) if waits else []
+        # The backfill of what it needs also runs this period, and its own would do nothing.
+        causes += [(sentence, "" if lacking else command), *lacking]
     causes += _consequences(grid)
 
     severity = Severity.NOTICE if problems else Severity.OK
@@ -71,7 +76,7 @@ def _cause(task: str, address: str, state: PeriodState) -> _Cause:
 
 
 def _lacking(control: Control, socket: Socket, state: PeriodState) -> Iterator[_Cause]:
-    """Yield why the periods that a period needs are not good."""
+    """Yield why the periods that a period needs are not good, or outdated."""
     schedule = socket.spec.schedule
     period = periods.period_of(schedule, state.record.due_at) if schedule else None
     if not (schedule and schedule.after and period):
@@ -81,7 +86,7 @@ def _lacking(control: Control, socket: Socket, state: PeriodState) -> Iterator[_
     for task in filter(None, reader.graph.upstream[socket.queue]):
         needed = reader.states(task, period_inputs.related(period, reader.graph.schedules[task]))
         address = address_of_queue(task)
-        for other in [one for one in needed if not one.is_good][:_MOST_NAMED]:
+        for other in [one for one in needed if one.state != DueOutcome.GOOD][:_MOST_NAMED]:
             yield _cause(address, address, other)
 
 
