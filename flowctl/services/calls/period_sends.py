@@ -211,5 +211,5 @@ def _describe(socket: Socket, record: DueRecord) -> str:
 
 
 def _repeat(socket: Socket, record: DueRecord) -> str:
-    ends = f"--from {record.period} --to {record.period}"
-    return f"flowctl schedule backfill {socket.address} {ends} --again"
+    label = record.period
+    return f"flowctl schedule backfill {socket.address} --from {label} --to {label} --again"
