@@ -4,7 +4,7 @@ A `Flow` or an `App` shares one session with its sockets and handles. The sessio
 two places, for two purposes:
 
 - A cache saves queries. An entry is used for `FRESH` seconds. After that it is renewed without
-  reading the socket, if no network has changed (`current_revision`). One such check renews all
+  reading the socket, if no network has changed (`current_revision`). One such check serves all
   entries, so a sender of many tasks needs no query for each send.
 - `LastKnown` lets sends continue while the database is unreachable. The first use of a socket reads
   all sockets of its network, so that a send to any of them works in an outage.
@@ -13,6 +13,7 @@ two places, for two purposes:
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
+from math import inf
 from typing import NamedTuple
 
 from flowctl.base.config.settings import Settings
@@ -32,17 +33,20 @@ FRESH = 1.0
 """Seconds for which a socket is cached."""
 
 
+class _CachedRevision(NamedTuple):
+    fresh_until: float
+    revision: int
+
+
+_UNCHECKED = _CachedRevision(-inf, -1)
+
+
 class _CachedSocket(NamedTuple):
     fresh_until: float
     """Time until which the entry is used without a check."""
     revision: int
     """Revision of the desired state; the socket is unchanged while the revision is."""
     socket: Socket
-
-    def holds_at(self, revision: int) -> bool:
-        """Return whether the socket is the same at this revision."""
-        # Workers report the function of a socket without a new revision.
-        return self.revision == revision and self.socket.task is not None
 
 
 class ClientSession(ProcessBound):
@@ -64,8 +68,7 @@ class ClientSession(ProcessBound):
         self._requester: Requester | None = None
         self._cache: dict[tuple[str, bool, bool], _CachedSocket] = {}
         """By the arguments of `socket`: name, `is_awaited` and `follows`."""
-        self._latest: _CachedSocket | None = None
-        """The entry that was checked last."""
+        self._revision = _UNCHECKED
         self._last_known = LastKnown[Socket]()
         """By address."""
         self._last_known_revisions: dict[str, int] = {}
@@ -118,7 +121,7 @@ class ClientSession(ProcessBound):
         """
         control = self.control
         cached = self._cache.get((name, is_awaited, follows))
-        if cached is not None and control.clock.monotonic() < self._fresh_until(cached):
+        if cached is not None and control.clock.monotonic() < cached.fresh_until:
             return cached.socket
         look_up = partial(self._read_socket, name, is_awaited=is_awaited, follows=follows)
         if is_awaited:  # no outcome is recorded in an outage
@@ -128,20 +131,16 @@ class ClientSession(ProcessBound):
             control, self.address(name), look_up, f"the first send to {name}"
         )
 
-    def _fresh_until(self, cached: _CachedSocket) -> float:
-        latest = self._latest or cached
-        return latest.fresh_until if cached.holds_at(latest.revision) else cached.fresh_until
-
     def _read_socket(self, name: str, *, is_awaited: bool, follows: bool) -> Socket:
         """Return the present socket, and renew the cache and the last known sockets."""
         control = self.control
-        fresh_until = control.clock.monotonic() + FRESH
         cache_key = name, is_awaited, follows
         cached = self._cache.get(cache_key)
 
         # Read before the socket, so that a change in between is noticed the next time.
-        revision = current_revision(control)
-        if cached is not None and cached.holds_at(revision):
+        fresh_until, revision = self._recent_revision()
+        # Workers report the function of a socket without a new revision.
+        if cached is not None and cached.revision == revision and cached.socket.task:
             socket = cached.socket
         else:
             find = sockets.find_target if follows else sockets.find
@@ -150,8 +149,15 @@ class ClientSession(ProcessBound):
                 calls.refuse_unrecorded(control, socket)
 
         self._renew_last_known(socket.network, revision)
-        self._cache[cache_key] = self._latest = _CachedSocket(fresh_until, revision, socket)
+        self._cache[cache_key] = _CachedSocket(fresh_until, revision, socket)
         return socket
+
+    def _recent_revision(self) -> _CachedRevision:
+        now = self.control.clock.monotonic()
+        cached = self._revision
+        if now >= cached.fresh_until:
+            cached = self._revision = _CachedRevision(now + FRESH, current_revision(self.control))
+        return cached
 
     def prepare_for_outage(self) -> None:
         """Read the sockets of all networks, so that even a first send works in an outage."""
@@ -178,6 +184,7 @@ class ClientSession(ProcessBound):
     def forget(self) -> None:
         """Clear the cache of sockets."""
         self._cache.clear()
+        self._revision = _UNCHECKED
 
     def open(self) -> None:
         """Open the state; the broker is opened at its first use. Repeated calls have no effect.

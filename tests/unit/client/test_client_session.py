@@ -67,6 +67,8 @@ def test_one_check_of_the_revision_renews_all_sockets(
         store.flows.save_tasks("shop", "parse", [Task(name="rows", processor="parse", module="m")])
         opened = ClientSession(settings, control)
         opened.socket("parse.rows")
+        opened.socket("store.save")
+        assert checks.call_count == 1
 
         clock.pass_(session.FRESH)
         opened.socket("store.save")
