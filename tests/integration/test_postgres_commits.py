@@ -22,7 +22,7 @@ from flowctl.state.calls import commit
 from flowctl.state.db.bulk_sql import delete_rows, insert_new
 from flowctl.state.db.database import Database
 from flowctl.state.db.drivers import Mode
-from flowctl.state.db.postgres_commit import MANY_CALLS
+from flowctl.state.db.postgres_commit import MANY_CALLS, MAX_FAILURES
 from flowctl.state.store import Store, open_store
 from tests.servers.postgres import PostgresServer
 from tests.support.accounts import Team
@@ -124,6 +124,18 @@ def test_rows_of_a_call_slow_down_only_its_own_commit(
     assert len(store.traffic.recorder.commit(batch("c")).won) == count
     assert transactions == [Mode.HOT]
     assert [row for row in store.dump()[table] if row.get("queue") != ""] == []  # a lease remains
+
+
+def test_the_commits_of_claimed_calls_do_not_pause_single_statements(
+    url: str, store: Store, transactions: list[Mode]
+) -> None:
+    for number in range(MAX_FAILURES):
+        execute(url, DEPENDENTS["call_owner"].replace("old", f"c{number}"))
+        store.traffic.recorder.commit([replace(finished_commit(f"c{number}"), has_claim=True)])
+
+    transactions.clear()
+    store.traffic.recorder.commit([finished_commit("next")])
+    assert transactions == []
 
 
 def test_a_step_within_a_pipeline_takes_one_statement(

@@ -167,6 +167,8 @@ class ActiveCall(Struct):
     """Its outcome, if it does not become the run of its period."""
     is_recorded: bool = False
     """The start of this attempt is on record, by this worker or by one that died."""
+    was_claimed: bool = False
+    """Whether it has passed the state `CLAIMED`."""
     outbox_entry: Outgoing | None = None
     """For an eager step, its message, which stays in the outbox instead of being published."""
     place: LimitPlace | None = None

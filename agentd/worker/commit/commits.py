@@ -65,6 +65,7 @@ def commit_of(call: ActiveCall, outcome: CallEnd) -> Commit:
     jitter = random.random()  # jitter, not a secret
     finished = finish_call(call.route, call.message, outcome, call.received_at, jitter)
     finished.is_reported = call.is_recorded
+    finished.has_claim = call.was_claimed
     finished.input_size = full_size(call.message.body)
     _note_payloads(call, finished, given)
 

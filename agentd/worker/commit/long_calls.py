@@ -149,6 +149,7 @@ class LongCalls:
 
     def _claim(self, call: ActiveCall) -> Claim:
         call.move(CallState.CLAIMED)
+        call.was_claimed = True
         return Claim(
             call_id=call.message.id,
             queue=call.route.queue,

@@ -65,6 +65,8 @@ class Finished(Struct, kw_only=True):
     """Its size in bytes, also if it is too large to be recorded."""
     is_reported: bool = False
     """Whether the start of this attempt was reported as an event."""
+    has_claim: bool = False
+    """Whether the commit is known to end a claim; that only saves an attempt at one statement."""
     is_scheduled: bool = False
     """Whether its message has a due time, and so may count in its run while it is queued."""
     traceparent: str = ""

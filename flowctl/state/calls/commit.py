@@ -197,6 +197,7 @@ def _may_be_one_statement(
         if (
             outcome.sent
             or (outcome.may_have_sent and outcome.call.attempt > 1)  # it has a record already
+            or outcome.has_claim
             or outcome.requests
             or outcome.place
             or outcome.entries
