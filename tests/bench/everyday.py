@@ -4,7 +4,8 @@ Most of its cost is not in the calls, but in what a system does between them.
 """
 
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -27,7 +28,7 @@ _WARM_SECONDS = 10
 _REST_SECONDS = 5
 METHOD = (
     f"The app has {TASKS} tasks and {PROCESSES} processes. For a minute, {RATE} calls a second arrive at random, and sleep for 0.05 to 3 s. All systems get the same calls, and store their results.",
-    "CPU time is that of all workers, executors, daemons and servers of a system, without the sender. Each system has new servers, and runs alone.",
+    "CPU time is that of all workers, executors, daemons and servers of a system, without the sender. Each system runs alone, on new servers; RabbitMQ has no management plugin.",
     "flowctl runs an `App` with default settings. Celery has the prefork pool, one quorum queue, late acknowledgements and a prefetch of 1, as its manual recommends for long tasks.",
 )
 
@@ -55,8 +56,21 @@ def _run_load(system: System, seconds: float) -> None:
 
 
 def _cpu_during(act: Callable[[], object]) -> float:
-    """Return the CPU milliseconds of the descendants that outlast an action, as no sender does."""
+    """Return the CPU milliseconds of the present descendants, of which none is a sender."""
     processes = psutil.Process().children(recursive=True)
     before = cpu_times(processes)
+    ended_before = _cpu_of_ended_children(processes)
     act()
-    return 1000 * cpu_used(before, cpu_times(processes))
+
+    of_ended = cpu_used(ended_before, _cpu_of_ended_children(processes))
+    return 1000 * (cpu_used(before, cpu_times(processes)) + of_ended)
+
+
+def _cpu_of_ended_children(parents: Iterable[psutil.Process]) -> dict[int, float]:
+    """Return the seconds by parent; Postgres starts a process for each vacuum."""
+    seconds = {}
+    for parent in parents:
+        with suppress(psutil.NoSuchProcess):
+            times = parent.cpu_times()
+            seconds[parent.pid] = times.children_user + times.children_system
+    return seconds
