@@ -345,8 +345,7 @@ def _write_outcomes(
         winners = list(tracked.values())
         new = [outcome for outcome in winners if outcome.call.id in written]
 
-    # Before a single statement, the `Recorder` has found none.
-    sent_earlier = {} if isinstance(database, DeferredWrites) else count_sent_earlier(database, new)
+    sent_earlier = count_sent_earlier(database, new)
     if senders := list(filter(_sent_calls, (*new, *untracked))):
         record_sent_calls(database, senders)
         write_events(database, started_events(senders, database.clock.now()))

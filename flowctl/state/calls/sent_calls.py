@@ -26,6 +26,7 @@ from flowctl.portable.celery.entries import Entry, sends_id
 from flowctl.state.calls.call_rows import FIRST, write_calls
 from flowctl.state.db.bulk_sql import look_up, upsert
 from flowctl.state.db.database import Database
+from flowctl.state.db.deferred_writes import DeferredWrites
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import update
 from flowctl.state.db.traffic_tables import CallRow
@@ -84,7 +85,7 @@ def _record_separate_runs(database: Database, senders: Sequence[Finished]) -> No
 def count_sent_earlier(database: Database, outcomes: Sequence[Finished]) -> Mapping[str, int]:
     """Count the calls that these have sent before their outcomes, by sender."""
     senders = [outcome.call.id for outcome in outcomes if outcome.may_have_sent]
-    if not senders:
+    if not senders or isinstance(database, DeferredWrites):  # the `Recorder` has found none before
         return {}
 
     # Not `look_up`: in its join, Postgres compares all pairs while its statistics are outdated.
