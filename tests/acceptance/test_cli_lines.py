@@ -19,7 +19,10 @@ network: lines
 processors:
   a:
     source: {code: "def f(n): return 2 * n"}
-    sockets: {pipe: f, file: f, long: f, large: f, twice: f, keyed: f, read: f}
+    sockets: {
+      pipe: f, file: f, long: f, large: f, twice: f, keyed: f, read: f,
+      short: {task: f, queue: {max_length: 3}},
+    }
 """
 
 
@@ -134,3 +137,9 @@ def test_results_that_are_read_together_keep_their_order(shop: Command) -> None:
     assert mixed.out.split() == [*(str(2 * n) for n in range(101)), "2"]
     assert "input 101" in mixed.err
     assert "expected a call ID" in mixed.err
+
+
+def test_a_full_queue_refuses_only_the_lines_that_do_not_fit(shop: Command) -> None:
+    refused = shop("call", "a.short", "-", "--each", stdin="1\n2\n3\n4\n5\n")
+    assert "full; nothing was sent (3 lines sent before)" in refused.err
+    assert shop.ok("queue", "peek", "a.short", "-o", "jsonl").out.count("\n") == 3

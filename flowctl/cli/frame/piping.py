@@ -12,11 +12,12 @@ from operator import itemgetter
 from typing import Any, BinaryIO, Self
 
 from flowctl.base.clock import within
+from flowctl.base.text.formatting import plural
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.line_input import open_input
 from flowctl.cli.frame.output import emit_json, print_message, show_lines, show_rows
 from flowctl.cli.frame.results import whole_result
-from flowctl.errors import CallFailed, InvalidInput, TimedOut
+from flowctl.errors import CallFailed, FlowError, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Payload, SendOptions, as_given
 from flowctl.model.calls.values import JSON, NULL, Value
@@ -175,6 +176,7 @@ class _UnsentLines:
         self._requester = Requester(control)
         self._chosen = deque[Socket]()
         self._lines: list[tuple[Socket, Payload]] = []
+        self._sent = 0
 
     def add(self, payload: Payload) -> None:
         """Take a line; once the flight is full, wait until it has room again."""
@@ -202,14 +204,19 @@ class _UnsentLines:
         try:
             with within(self._flight.limit or None):
                 pending_calls = self._requester.send_each(socket, payloads, self._options)
-        except InvalidInput as error:
+        except FlowError as error:
             # A keyed list must not count a value twice.
-            if len(payloads) == 1 or error.may_be_accepted or counted != (items and items.count):
+            is_counted = counted != (items and items.count)
+            is_of_one_line = isinstance(error, InvalidInput) and len(payloads) > 1
+            if not is_of_one_line or error.may_be_accepted or is_counted:
+                if self._sent:  # the error describes only these lines
+                    error.reword(f"{error.message} ({plural(self._sent, 'line')} sent before)")
                 raise
             for payload in payloads:  # the lines before the invalid one are called
                 self._send(socket, [payload])
             return
 
+        self._sent += len(payloads)
         for pending in pending_calls:
             self._flight.add(pending)
 
