@@ -25,6 +25,8 @@ Convert = Callable[[list[Any]], list[Any]]
 Fields = dict[str, list[Any]]
 """The column of each field of many records."""
 _OWN_KEYS = frozenset({UNSET, KEY, ORIGINAL})
+_AT_ONCE = 1000
+"""Items; the copies for a whole list would cost memory, and time in the garbage collector."""
 
 
 class Irregular(Exception):
@@ -35,8 +37,9 @@ def attempt(
     convert: Callable[[Converter, list[Any]], list[Any]], item: Converter, values: Any
 ) -> Any:
     """Return the items of a collection as `dump_all` or `load_all` converts them, or else None."""
+    parts = (list(values[start : start + _AT_ONCE]) for start in range(0, len(values), _AT_ONCE))
     try:
-        return convert(item, list(values))
+        return list(chain.from_iterable(map(convert, repeat(item), parts)))
     except (Irregular, Mismatch, RecursionError):
         return None
 

@@ -59,8 +59,16 @@ class _Codec(NamedTuple):
     schema: Callable[[], Any]
     validate: Callable[[Any], Any] = lambda value: value
     """Returns the value that is to arrive."""
-    of_list: Callable[[], _Codec] | None = None
+    of_list: Callable[[], _ListCodec] | None = None
     """Returns the functions for a list of such values."""
+
+
+class _ListCodec(NamedTuple):
+    """The functions of a library for a list of models; they raise its errors."""
+
+    send: Callable[[list[Any]], tuple[list[Any], list[Any]]]
+    """Returns the JSON values, and the models that a receiver will read from them."""
+    load: Callable[[list[Any]], list[Any]]
 
 
 def model(cls: Any, hint: Any, compile_hint: _Compile) -> Converter | None:
@@ -132,8 +140,10 @@ class _Library:
             raise columns.Irregular
         columns.require(self._hint, values)
 
-        written: list[Any] = _run(self._list_codec().dump, values)
-        if not are_same(values, self._load_all(written)):
+        written: list[Any]
+        written, arrived = _run(self._list_codec().send, values)
+        columns.require(dict, written)
+        if has_noted_digits() or not are_same(values, arrived):
             raise columns.Irregular
         return written
 
@@ -148,10 +158,10 @@ class _Library:
             raise columns.Irregular
         return values
 
-    def _list_codec(self) -> _Codec:
+    def _list_codec(self) -> _ListCodec:
         if not (self._is_class and self._codec.of_list) or self._patches.has_required:
             raise columns.Irregular
-        codec: _Codec = _run(lambda make: make(), self._codec.of_list)
+        codec: _ListCodec = _run(lambda make: make(), self._codec.of_list)
         return codec
 
     def _dump(self, value: Any) -> Any:
@@ -334,23 +344,27 @@ def _pydantic(hint: Any) -> _Codec:
     if has_tables or pydantic_readers.has_iterators(adapter.core_schema):
         return codec
 
-    @cache
-    def of_list() -> _Codec:
-        list_adapter = import_module("pydantic").TypeAdapter(list[hint])
-        write_one = partial(adapter.serializer.to_json, **_WRITING)
-        return _pydantic_list(write_one, pydantic_readers.reader(list_adapter))
-
-    return codec._replace(of_list=of_list)
+    return codec._replace(of_list=cache(partial(_pydantic_list, hint)))
 
 
-def _pydantic_list(write: Callable[[Any], bytes], read: Callable[[str], Any]) -> _Codec:
-    """Return the codec of a list, given the functions that write one model and read all."""
+def _pydantic_list(cls: Any) -> _ListCodec:
+    from flowctl.portable.converters import pydantic_readers  # few senders need it
 
-    def dump(values: list[Any]) -> Any:
-        # The serializer of a list would not have the model's settings for fields of the type `Any`.
-        written = _parsed(b"[%b]" % b",".join(map(write, values)))
-        unset_fields.add_marks(values, written)
-        return written
+    adapter = import_module("pydantic").TypeAdapter(list[cls])
+    read = pydantic_readers.reader(adapter)
+
+    def send(values: list[Any]) -> tuple[list[Any], list[Any]]:
+        # A list lacks the model's settings for fields of the type `Any`. They concern only values
+        # that are not JSON; these differ when they arrive, and are then sent one by one.
+        text = adapter.dump_json(values, **_WRITING).decode()
+        if UNSET in text:
+            raise ValueError("a receiver would take a key for a mark")
+
+        written = _parsed(text)
+        arrived = read(text)
+        if unset_fields.add_marks(values, written):
+            unset_fields.restore(arrived, written)
+        return written, arrived
 
     def load(written: list[Any]) -> Any:
         has_unset = any(map(contains, written, repeat(UNSET)))
@@ -364,7 +378,7 @@ def _pydantic_list(write: Callable[[Any], bytes], read: Callable[[str], Any]) ->
             unset_fields.restore(values, written)
         return values
 
-    return _Codec(dump, load, dict)
+    return _ListCodec(send, load)
 
 
 def _without_unset(members: dict[str, Any]) -> dict[str, Any]:
@@ -401,7 +415,7 @@ def _without_mark(value: Any) -> Any:
     return value.value
 
 
-_encode = json.JSONEncoder(default=_without_mark).encode
+_encode = json.JSONEncoder(default=_without_mark, check_circular=False).encode
 
 
 def _with_unset_fields(
@@ -439,5 +453,15 @@ def _msgspec(hint: Any) -> _Codec:
         lambda value: _parsed(library.encode(value)),
         lambda value: decoder.decode(dump_as_written(unmarked(value))),
         lambda: with_decimal_numbers(library.schema(hint)),
-        of_list=cache(lambda: _msgspec(list[hint])),
+        of_list=cache(partial(_msgspec_list, hint)),
     )
+
+
+def _msgspec_list(cls: Any) -> _ListCodec:
+    codec = _msgspec(list[cls])
+
+    def send(values: list[Any]) -> tuple[list[Any], list[Any]]:
+        written = codec.dump(values)
+        return written, codec.load(written)
+
+    return _ListCodec(send, codec.load)

@@ -25,8 +25,9 @@ _Group = tuple[list[Any], list[Any]]
 """Models of one class, and their JSON objects."""
 
 
-def add_marks(value: Any, written: Any) -> None:
-    """Add a mark to the JSON object of each model in a value that has unset fields."""
+def add_marks(value: Any, written: Any) -> bool:
+    """Add a mark to the JSON of each model with unset fields; return whether there is one."""
+    has_unset = False
     for models, objects in _models(value, written):
         keys = _keys(type(models[0]))
         for given, members in zip(fields_sets(models), objects, strict=True):
@@ -34,6 +35,8 @@ def add_marks(value: Any, written: Any) -> None:
                 continue
             if unset := [key for name, key in keys.items() if name not in given and key in members]:
                 members[UNSET] = unset
+                has_unset = True
+    return has_unset
 
 
 def without_unset_nulls(written: Any) -> Any:
@@ -99,12 +102,20 @@ def _models_of_all(values: list[Any], written: list[Any]) -> Iterator[_Group]:
         yield from _models_of_all(*flat)
     elif is_model and not others and kinds == {dict}:
         for name, key in _keys(cls).items():
-            parts = list(map(getattr, values, repeat(name), repeat(None)))
-            yield from _models_of_all(parts, list(map(dict.get, written, repeat(key))))
+            if _may_have_objects(column := list(map(dict.get, written, repeat(key)))):
+                parts = list(map(getattr, values, repeat(name), repeat(None)))
+                yield from _models_of_all(parts, column)
         yield values, written
     else:
         for value, part in zip(values, written, strict=True):
             yield from _models(value, part)
+
+
+def _may_have_objects(written: list[Any]) -> bool:
+    kinds = set(map(type, written))
+    if kinds == {list}:
+        kinds = set(map(type, chain.from_iterable(written)))
+    return not _WITH_PARTS.isdisjoint(kinds)
 
 
 def _pairs(value: Any, written: Any) -> list[tuple[Any, Any]]:

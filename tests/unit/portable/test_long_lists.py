@@ -3,7 +3,7 @@
 import dataclasses
 import json
 from collections.abc import Iterable
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Any, TypedDict
 from zoneinfo import ZoneInfo
@@ -179,3 +179,23 @@ def test_a_list_that_contains_itself_ends_in_an_error() -> None:
     values += [values] * COUNT
     with pytest.raises(RecursionError):
         converter(Any).dump(values)
+
+
+@pytest.mark.slow
+def test_a_very_long_list_keeps_its_order_and_its_marks() -> None:
+    rows = [Row(n, at=ZONED if n > 1500 else NOON) for n in range(2001)]
+    assert described(arrival(Row, rows)) == described(rows)
+
+
+def test_the_settings_of_a_model_apply_to_its_fields_of_any_type() -> None:
+    class Reading(pydantic.BaseModel, ser_json_timedelta="float"):
+        anything: Any
+
+    item = converter(Reading)
+    values = [Reading(anything=timedelta(seconds=2)) for _ in range(COUNT)]
+    assert converter(list[Reading]).dump(values) == [item.dump(value) for value in values]
+
+
+def test_a_key_of_a_model_that_looks_like_a_mark_is_treated_as_in_a_single_model() -> None:
+    value = Model(id=1, anything={"$flowctl_unset": ["a"], "a": 1})
+    assert arrival(Model, [value] * COUNT) == arrival(Model, [value]) * COUNT
