@@ -30,9 +30,10 @@ def add_marks(value: Any, written: Any) -> bool:
     has_unset = False
     for models, objects in _models(value, written):
         keys = _keys(type(models[0]))
+        if all(map(frozenset(keys).issubset, fields_sets(models))):
+            continue
+
         for given, members in zip(fields_sets(models), objects, strict=True):
-            if given.issuperset(keys):
-                continue
             if unset := [key for name, key in keys.items() if name not in given and key in members]:
                 members[UNSET] = unset
                 has_unset = True
