@@ -184,8 +184,9 @@ class DueRecords(Repository):
     @writing
     def erase_tagged(self, network: str, digests: Collection[str], before: datetime) -> int:
         """Erase the results and reasons of expired runs with all these tags; count the records."""
-        where = [Row.sent_at < before, *(Row.tag_digests.contains(one) for one in digests)]
-        where.append(SQL("NOT EXISTS (SELECT 1 FROM call WHERE call.id = fire.call_id)"))
+        has_expired = SQL("NOT EXISTS (SELECT 1 FROM call WHERE call.id = fire.call_id)")
+        where: list[Any] = [Row.sent_at < before, has_expired]
+        where += (Row.tag_digests.contains(one) for one in digests)
         if network:
             prefix = queue_prefix(network)
             where += [Row.socket >= prefix, Row.socket < prefix_end(prefix)]

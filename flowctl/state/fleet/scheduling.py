@@ -179,7 +179,7 @@ class Scheduling(Repository):
 
         With `size`, that is the key of such a period: the task may have had others.
         """
-        where = [FireRow.socket == socket]
+        where: list[Any] = [FireRow.socket == socket]
         if called:
             where.append(FireRow.call_id != "")
         if size:
@@ -290,7 +290,7 @@ class Scheduling(Repository):
             return 0
 
         older = is_own, FireRow.due_at < oldest
-        is_forgotten = ~_IS_LOST
+        is_forgotten: Any = ~_IS_LOST
         if oldest_lost := self._nth_latest(kept, *older, _IS_LOST):
             is_forgotten |= FireRow.due_at < oldest_lost
 
