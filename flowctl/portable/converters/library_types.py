@@ -140,8 +140,8 @@ class _Library:
             raise columns.Irregular
         columns.require(self._hint, values)
 
-        written: list[Any]
-        written, arrived = _run(self._list_codec().send, values)
+        sent: tuple[list[Any], list[Any]] = _run(self._list_codec().send, values)
+        written, arrived = sent
         columns.require(dict, written)
         if has_noted_digits() or not are_same(values, arrived):
             raise columns.Irregular
