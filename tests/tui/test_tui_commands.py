@@ -34,7 +34,7 @@ WORDS = CommandNames(
     ("typed", "meaning"),
     [
         ("queues", Open("queues")),
-        ("q", Open("queues")),
+        ("q /orders", Open("queues", "orders")),
         ("queues /orders ready>3", Open("queues", "orders ready>3")),
         ("proc shop", Open("processors", network="shop")),
         ("proc shop /parse", Open("processors", "parse", "shop")),
@@ -47,6 +47,7 @@ WORDS = CommandNames(
         ("pause", ChangeCommand("pause")),
         ("purge q/shop.parse.do", ChangeCommand("purge", (("queue", "shop.parse.do"),))),
         ("quit", CockpitCommand("quit")),
+        ("q", CockpitCommand("quit")),
         ("exit", CockpitCommand("quit")),
         ("q!", CockpitCommand("quit", "!")),
         ("theme light", CockpitCommand("theme", "light")),

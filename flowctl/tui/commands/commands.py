@@ -160,6 +160,9 @@ def parse(
     text = text.strip()
     head, _, rest = text.partition(" ")
     rest = rest.strip()
+    if text == "q":  # as in vi and k9s; with a filter or a name, `q` is short for queues
+        return CockpitCommand("quit")
+
     view = command_names.views.get(KINDS[kind_of(head)][0] if is_kind(head) else head)
     if head in NEED_TERMINAL and (rest or not view):
         raise InvalidInput(f"{head} cannot run in the cockpit", remedy=f"flowctl {head} in a shell")
