@@ -208,3 +208,27 @@ def test_page_size_is_known_at_the_first_key_press(home: Home) -> None:
         assert view.grid.at == view.grid.page - 1
 
     home.play(act, size=(100, 8))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("view", "row"), [("errors", "no failures"), ("processors", "parse"), ("graph", "parse")]
+)
+def test_a_view_says_that_it_is_loading_until_it_has_data(
+    play: Callable[[Play], None], store: Slow, view: str, row: str
+) -> None:
+    async def act(screen: Screen) -> None:
+        store.answers.clear()
+        await screen.type(f":{view}")
+        await screen.press("enter")
+        assert "loading…" not in screen.text
+
+        screen.clock.pass_by(1)
+        screen.main_screen.tick()
+        await screen.until_shows("loading…")
+
+        store.answers.set()
+        await screen.until_gone("loading…")
+        await screen.until(lambda: row in "".join(screen.content()), "the data")
+
+    play(act)

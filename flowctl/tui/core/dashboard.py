@@ -177,7 +177,7 @@ class Dashboard(View):
             return
         self.regions = self.place_tiles(self.size.region)
         self.body = self.focused_tile.body
-        shown = {} if self._has_failed else self.shown
+        shown = {} if self.notice() else self.shown
         if self._laid_out == (shown, self.body):
             return
         self._laid_out = shown, self.body
@@ -192,10 +192,6 @@ class Dashboard(View):
         self.draw_frames()
         self.tiles_changed()
 
-    @property
-    def _has_failed(self) -> bool:
-        return self.reading.at is None and self.reading.error is not None
-
     def paint_frame(self) -> None:
         """Bring the layout and the frames up to date."""
         if self.frame.is_attached:
@@ -203,8 +199,8 @@ class Dashboard(View):
             self.draw_frames()
 
     def draw_frames(self) -> None:
-        """Paint the frames with their titles and notes, or the error if the first read failed."""
-        if self._has_failed:
+        """Paint the frames with their titles and notes, or the notice."""
+        if self.notice():
             View.paint_frame(self)
             self.body.visible = True  # it is not displayed meanwhile
             return

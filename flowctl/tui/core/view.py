@@ -35,6 +35,8 @@ from flowctl.tui.widgets.canvas import Canvas, Scrollable
 
 _FRAME_AROUND_TEXTS = 9
 """Cells of the top border that are neither title nor note."""
+_LOADING_AFTER = 0.3
+"""Seconds after which a view without data says so; a quicker read shows no flicker."""
 
 
 class View(Widget, inherit_bindings=False):
@@ -236,22 +238,30 @@ class View(Widget, inherit_bindings=False):
         yield self.frame.add_class("frame")
         yield self.body.add_class("framed")
 
+    def notice(self) -> Span | None:
+        """Return what stands in place of the data, while the first read lasts or fails."""
+        if self.reading.at is not None:
+            return None
+
+        if error := self.reading.error:
+            advice = "retrying every second" if is_outage(error) else error.remedy
+            return Span(f"{error.message}; {advice}", Tone.BAD)
+
+        return Span("loading…", Tone.DIM) if self.age() >= _LOADING_AFTER else None
+
     def paint_frame(self) -> None:
-        """Paint the heading into the frame, and the error if the first read failed."""
+        """Paint the heading into the frame, and the notice."""
         if not self.frame.is_attached:
             return
         width, height = self.size
         title, note = self.title_and_note()
-        error = self.reading.error if self.reading.at is None else None
-        state = (width, height, title, note, self.body.extent, error and error.message)
+        notice = self.notice()
+        state = (width, height, title, note, self.body.extent, notice)
         if state == self._frame_state:
             return
         self._frame_state = state
-        self.body.visible = error is None
-        lines = []
-        if error is not None:
-            advice = "retrying every second" if is_outage(error) else error.remedy
-            lines = centered(f"{error.message}; {advice}", *inside(width, height), Tone.BAD)
+        self.body.visible = notice is None
+        lines = centered(notice.text, *inside(width, height), notice.tone) if notice else []
         frame = box(lines, width, height, title, note, focused=not self.is_beside)
         top, total = self.body.extent
         self.frame.paint(with_scroll_bar(frame, top, self.body.page, total))
