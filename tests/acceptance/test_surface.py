@@ -56,6 +56,7 @@ schedule pause surface/p.tick
 schedule resume surface/p.tick
 schedule fire surface/p.tick
 schedule backfill surface/p.tick --from 2h
+periods surface/p.tick
 schedule set surface/p.tick --every 2h
 schedule rm surface/p.tick
 task ls
