@@ -33,7 +33,9 @@ channel_max_per_node = 500
 """
 REFUSED = 700_000
 """Bytes of a value that the broker refuses, and that its sender does not find large."""
-TASKS = 50
+TASKS = 100
+CHANNELS = 80
+"""Fewer than the tasks, but enough for the 32 further channels that a worker may open under load."""
 RECIPE = f"""network: hosted
 processors:
   p:
@@ -105,7 +107,7 @@ def other(hosted: RabbitServer) -> Iterator[Any]:
 @pytest.fixture(scope="module")
 def cluster(request: pytest.FixtureRequest, hosted: RabbitServer) -> Cluster:
     url = hosted.permit("cluster", configure=".*", write=".*", read=".*")
-    hosted.limit_user("cluster", '{"max-channels": 40}')
+    hosted.limit_user("cluster", f'{{"max-channels": {CHANNELS}}}')
     state = request.getfixturevalue("postgres_module_url")
     started = start_cluster(request, state=state, broker=url)
     started.flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
