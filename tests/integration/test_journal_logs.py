@@ -26,6 +26,8 @@ def test_daemon_copies_journal_output_to_a_file(
         try:
             journal.settimeout(60)
             assert journal.recv(4096).startswith(b"<6>" if is_journal else b'{"at": ')
+            if is_journal:  # the file gets each line after the journal
+                until(lambda: cluster.flowctl("logs", daemon), "the line in the file")
         finally:
             process.terminate()
         until(lambda: process.poll() is not None, "the daemon ends")
