@@ -20,7 +20,7 @@ FLOWS = 400
 NOT_DRAWN = {
     "does not affect messages": """
         version description variables pages processors.description processors.group processors.library
-        processors.sockets.pure processors.sockets.link""",
+        processors.sockets.pure processors.sockets.link processors.sockets.ready_by""",
     "selects the code or its environment": """
         source env env_file processors.env processors.env_file
         processors.requirements processors.python processors.container""",
@@ -34,6 +34,7 @@ NOT_DRAWN = {
         processors.sockets.celery_queue""",
     "only replaces the input in records and failures": "processors.sockets.hide_input",
     "is drawn by the kind `events`": "processors.sockets.named_by",
+    "has the drawn histories of test_periods.py": "processors.sockets.period processors.sockets.after",
     "only wraps the result": "processors.sockets.with_approver",
     "acts only on a result of None, which no drawn function returns": "plugs.none_as_default",
     "starts a run from outside, as the drawn sends do": "processors.sockets.webhook processors.sockets.at",
