@@ -36,6 +36,7 @@ IN_COCKPIT = {
     "scale": ChangeCommand("scale", (("", "a.x"),)),
     "stop": ChangeCommand("stop", (("", "a.x"),)),
     "delete": ChangeCommand("delete", (("", "a.x"),)),
+    "periods": Look("periods", "schedule", "a.x"),
     "trace": Look("trace", "run", "a.x"),
     "events": Open("events"),
     "graph": Open("graph"),

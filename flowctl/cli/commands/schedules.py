@@ -169,8 +169,7 @@ def fire(ctx: typer.Context, socket: Name) -> None:
     name="backfill",
     epilog=(
         "flowctl schedule backfill price.refresh --from 2026-11-01 --to 2026-11-30\n"
-        "flowctl schedule backfill daily --from 2026-12-10 --again --from-step clean\n"
-        "flowctl schedule backfill price.refresh --pause"
+        "flowctl schedule backfill daily --from 2026-12-10 --again --from-step clean"
     ),
 )
 def backfill(
