@@ -17,7 +17,8 @@ from flowctl.features.backup.services import backups
 
 def write(*_arguments, credentials):
     print("writing", flush=True)
-    time.sleep(300)
+    for _ in range(3000):  # Python handles a signal that just precedes a sleep only after it
+        time.sleep(0.1)
 
 backups.write = write
 sys.argv = ["flowctl", "backup", sys.argv[1]]
