@@ -69,21 +69,20 @@ def commands(site: Site) -> Iterator[Row]:
 def failures(site: Site) -> Iterator[Row]:
     """Dead letters, and their repair."""
     task = site.shop.reads
-    repaired = site.home / "repaired"
 
-    def fail(path: object) -> None:
-        last = task.send_many([str(path)] * COUNT)[-1]
+    def fail(name: str) -> None:
+        last = task.send_many([name] * COUNT)[-1]
         until(lambda: last.done, "the failures", timeout=300, pause=0.5)
 
     def retry() -> None:
         site.flowctl("errors", "retry", "--all", "-y")
-        task.call(str(repaired))
+        task.call("repaired")
 
-    yield Row("failing calls", site.cost(partial(fail, repaired), COUNT), *site.backlog)
-    repaired.touch()
+    yield Row("failing calls", site.cost(partial(fail, "repaired"), COUNT), *site.backlog)
+    site.shop.creates.call("repaired")
     yield Row("errors retry --all", site.cost(retry, COUNT), *site.backlog)
 
-    fail(site.home / "missing")
+    fail("missing")
     remove = partial(site.flowctl, "errors", "rm", "--all", "-y")
     yield Row("errors rm --all", site.cost(remove, COUNT), *site.backlog)
 

@@ -4,6 +4,7 @@ import dataclasses
 import datetime
 import decimal
 import logging
+import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -88,8 +89,13 @@ def fans(count: int) -> Composition[list[int]]:
 
 
 @app.task
-def reads(path: str) -> int:
-    return len(Path(path).read_text())
+def reads(name: str) -> int:
+    return len(Path(os.environ["FLOWCTL_FILES"], name).read_text())
+
+
+@app.task
+def creates(name: str) -> None:
+    Path(os.environ["FLOWCTL_FILES"], name).touch()
 
 
 @app.task
