@@ -48,6 +48,7 @@ def test_graph_draws_a_network(shop: Command) -> None:
     )
 
 
+@pytest.mark.slow
 def test_graph_in_ascii(shop: Command) -> None:
     plain = shop.ok("graph", "shop", "-o", "ascii").out
     assert plain.isascii()
@@ -58,6 +59,7 @@ def test_graph_in_ascii(shop: Command) -> None:
     ("form", "begin"),
     [("dot", 'digraph "shop" {'), ("mermaid", "flowchart LR"), ("svg", "<svg ")],
 )
+@pytest.mark.slow
 def test_graph_in_other_output_formats(shop: Command, form: str, begin: str) -> None:
     assert shop.ok("graph", "shop", "-o", form).out.startswith(begin)
 
@@ -97,6 +99,7 @@ def test_graph_with_a_focus(shop: Command) -> None:
 
 
 @pytest.mark.parametrize("words", [("-o", "yaml"), ("--orient", "up"), ("--width", "-3")])
+@pytest.mark.slow
 def test_invalid_arguments_are_rejected(shop: Command, words: tuple[str, str]) -> None:
     assert shop("graph", "shop", *words).code == 2
 

@@ -55,6 +55,7 @@ def test_usage_errors_are_reported(shop: Command, line: str, code: int, expected
 
 
 @pytest.mark.parametrize("verb", ["show", "ls", "get"])
+@pytest.mark.slow
 def test_existing_objects_are_shown_despite_missing_ones(shop: Command, verb: str) -> None:
     answer = shop(verb, "processors", "nope", "a", "-o", "name")
     assert (answer.code, answer.out) == (3, "a\n")

@@ -37,5 +37,6 @@ def test_logs_and_errors_reject_an_unknown_name(shop: Command) -> None:
     assert "no matching lines" in shop.ok("logs", "parse.rows").err
 
 
+@pytest.mark.slow
 def test_graph_format_may_precede_the_command(shop: Command) -> None:
     assert shop.ok("-o", "svg", "graph", "shop").out == shop.ok("graph", "shop", "-o", "svg").out

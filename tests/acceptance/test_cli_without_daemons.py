@@ -380,6 +380,7 @@ def test_completion_scripts(fresh: Command, shell: str) -> None:
         ("flowctl call store.", {"store.save"}),
     ],
 )
+@pytest.mark.slow
 def test_names_complete_in_the_shell(shop: Command, line: str, offered: set[str]) -> None:
     words = {"COMP_WORDS": line, "COMP_CWORD": str(len(line.split()) - 1)}
     answer = shop(_FLOWCTL_COMPLETE="complete_bash", **words)
@@ -395,6 +396,7 @@ def test_status_without_daemons_is_unhealthy_and_gives_the_reason(shop: Command)
     assert "no running agent" in shop.ok("why", "parse").out
 
 
+@pytest.mark.slow
 def test_doctor_checks_everything(shop: Command) -> None:
     grades = {
         item["check"]: item["grade"] for item in shop.ok("doctor", "-o", "json").json["items"]
@@ -402,6 +404,7 @@ def test_doctor_checks_everything(shop: Command) -> None:
     assert grades["database"] == grades["broker"] == grades["pair"] == "ok"
 
 
+@pytest.mark.slow
 def test_units_are_written_below_a_root(fresh: Command, tmp_path: Path) -> None:
     programs = Path(sys.executable).parent
     assert (programs / "agentd").exists(), "make install first"

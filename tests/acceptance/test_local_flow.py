@@ -101,6 +101,7 @@ def tasks(project: Path) -> Any:
     return import_module("till_tasks")
 
 
+@pytest.mark.slow
 def test_sends_run_at_once_with_mocks_hooks_and_delays(tasks: Any) -> None:
     with LocalFlow() as flow, mock.patch.object(tasks, "charge") as charge:
         handle = tasks.pay.options(key="a").send(Decimal("1.10"))

@@ -91,6 +91,7 @@ def test_top_says_that_values_have_no_chart(home: Home, count: int, options: str
     assert ("only the first 12 of 13 values have a chart" in output) == (count == 13)
 
 
+@pytest.mark.slow
 def test_a_pinned_value_has_a_chart_beyond_the_first_ones(home: Home) -> None:
     _return_numbers(home, 13)
     pin = Pin(value="n12", processor="parse")
@@ -118,11 +119,13 @@ def _findings(home: Home) -> str:
 
 
 @pytest.mark.parametrize("count", [10, 11])
+@pytest.mark.slow
 def test_a_finding_counts_the_schedules_that_were_not_checked(home: Home, count: int) -> None:
     _skip(home, count, "overlap: skip")
     assert ("only the newest 10 of 11 run-time schedules" in _findings(home)) == (count == 11)
 
 
+@pytest.mark.slow
 def test_a_finding_says_that_skipped_times_were_not_read(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -248,6 +251,7 @@ def test_celery_lists_a_running_call_behind_those_of_other_hosts(home: Home) -> 
 # HTTP
 
 
+@pytest.mark.slow
 def test_a_route_names_a_remedy_that_works_and_ignored_parameters(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:

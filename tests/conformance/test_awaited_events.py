@@ -222,6 +222,7 @@ def test_a_cancelled_wait_leaves_the_event_to_the_next(flow: LocalFlow) -> None:
     assert paid.send(NINE).result() == second.id
 
 
+@pytest.mark.slow
 def test_an_event_is_free_again_if_its_wait_is_cancelled_after_the_match(flow: LocalFlow) -> None:
     first, second = dun.send("A"), dun.send("A")
     with without_scheduler(flow):
@@ -317,6 +318,7 @@ def test_a_webhook_drops_undeclared_fields_at_any_depth(local: LocalFlow) -> Non
         (b"A", "one JSON value"),
     ],
 )
+@pytest.mark.slow
 def test_a_wrong_event_is_refused(local: LocalFlow, value: Any, problem: str) -> None:
     with pytest.raises(InvalidArguments, match=problem):
         local.send("events.paid", value)

@@ -393,6 +393,7 @@ def test_values_in_joins_prevent_a_deletion(stage, kind):
         stage.delete(kind, stage.network if kind == "network" else "b")
 
 
+@pytest.mark.slow
 def test_pages_of_a_queue_continue_from_place_to_place(stage):
     every = [message.id for message in backlog.peek(stage.control, stage.socket, limit=99)]
     pages = [backlog.peek(stage.control, stage.socket, limit=2, offset=n) for n in range(0, 10, 2)]

@@ -116,6 +116,7 @@ def test_the_work_in_a_backup_counts_as_started(store: Store, tmp_path: Path) ->
         assert other.traffic.starts.earlier("store", missed) == {"missed": RECOVERY}
 
 
+@pytest.mark.slow
 def test_a_timeout_since_the_backup_may_have_started_a_call(store: Store, tmp_path: Path) -> None:
     joined = SocketSpec(name="save", at_most_once=True, join=Join(timeout=3600.0))
     processors = stores.processor("parse", "rows"), stores.processor("store", sockets=(joined,))

@@ -160,6 +160,7 @@ def test_workers_run_exactly_the_calls_that_are_not_found_cancelled(
     assert {message.id for name, message in messages.items() if name not in RAN} == cancelled
 
 
+@pytest.mark.slow
 def test_a_long_listing_finds_the_same_cancelled_calls(shop: LocalFlow) -> None:
     control = shop._control
     handle = everything.send()
@@ -228,6 +229,7 @@ def wish_too_late(shop: LocalFlow, call: Call) -> None:
 
 
 @pytest.mark.parametrize("is_tagged", [False, True])
+@pytest.mark.slow
 def test_a_composition_that_starts_after_the_request_is_stored_is_cancelled(
     shop: LocalFlow, is_tagged: bool
 ) -> None:
@@ -240,6 +242,7 @@ def test_a_composition_that_starts_after_the_request_is_stored_is_cancelled(
     assert not shop.approvals(review)
 
 
+@pytest.mark.slow
 def test_a_wish_that_came_too_late_neither_frees_a_limit_nor_forbids_a_retry(
     shop: LocalFlow,
 ) -> None:

@@ -220,6 +220,7 @@ def test_an_outer_handler_gets_the_failure_of_one_that_was_retried_meanwhile(
 
 
 @pytest.mark.parametrize("scope", ["call", "run"])
+@pytest.mark.slow
 def test_a_handler_that_started_before_a_cancellation_and_fails_is_a_dead_letter(
     flow: LocalFlow, store: Store, scope: str
 ) -> None:
@@ -236,6 +237,7 @@ def test_a_handler_that_started_before_a_cancellation_and_fails_is_a_dead_letter
 
 
 @pytest.mark.parametrize("is_nested", [False, True])
+@pytest.mark.slow
 def test_the_retry_of_a_handler_does_not_continue_an_omitted_item(
     flow: LocalFlow, store: Store, is_nested: bool
 ) -> None:
@@ -277,6 +279,7 @@ def test_a_failed_send_of_a_handler_is_retried_in_a_cancelled_run(flow: LocalFlo
 
 @pytest.mark.parametrize("scope", ["call", "run"])
 @skips_time
+@pytest.mark.slow
 def test_a_cancellation_prevails_over_a_deadline_whose_handlers_still_run(
     flow: LocalFlow, store: Store, scope: str
 ) -> None:

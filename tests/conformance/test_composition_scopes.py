@@ -123,6 +123,7 @@ def test_a_join_waits_for_the_retry_of_a_composition(flow: LocalFlow, store: Sto
     assert handle.run_result(joined) == ["a", "one"]
 
 
+@pytest.mark.slow
 def test_a_composition_fails_when_no_step_is_left_and_reports_that_once(
     flow: LocalFlow, store: Store
 ) -> None:
@@ -266,6 +267,7 @@ def test_a_composition_is_cancelled_after_one_of_its_steps_has_failed(flow: Loca
 
 
 @pytest.mark.parametrize("failing", [work.s("a"), inner.s("below")], ids=["step", "nested"])
+@pytest.mark.slow
 def test_giving_up_a_step_ends_its_running_composition(
     flow: LocalFlow, store: Store, failing: Any
 ) -> None:

@@ -95,6 +95,7 @@ def test_a_map_is_one_row_and_shows_the_parts_that_failed_or_wait(flow: LocalFlo
 
 
 @both_ways
+@pytest.mark.slow
 def test_the_last_open_part_is_shown_beside_an_approval(flow: LocalFlow) -> None:
     PLANS.update({name: lambda name=name: work.s(name) for name in NAMES})
     PLANS["doc5"] = lambda: review.s("doc5")
@@ -179,6 +180,7 @@ def test_only_a_start_that_lost_its_worker_is_an_attempt(
 
 
 @both_ways
+@pytest.mark.slow
 def test_queued_steps_are_counted_named_and_found(flow: LocalFlow) -> None:
     PLANS["later"] = lambda: work.options(delay="1h").map(NAMES)
     handle = entry.send("later")
@@ -196,6 +198,7 @@ def test_a_task_that_follows_itself_is_no_map(flow: LocalFlow) -> None:
 
 
 @both_ways
+@pytest.mark.slow
 def test_a_loop_is_one_row_with_its_rounds(flow: LocalFlow) -> None:
     handle = page.send(0, 5)
     assert rows(flow, handle.id)[:3] == [
@@ -209,6 +212,7 @@ def test_a_loop_is_one_row_with_its_rounds(flow: LocalFlow) -> None:
 
 
 @both_ways
+@pytest.mark.slow
 def test_handlers_and_different_branches_have_their_own_rows(flow: LocalFlow) -> None:
     PLANS["one"] = lambda: work.s("one")
     PLANS["mixed"] = lambda: (
@@ -241,6 +245,7 @@ def test_a_map_beside_a_call_is_no_map_of_maps(flow: LocalFlow) -> None:
 
 
 @both_ways
+@pytest.mark.slow
 def test_calls_over_a_plug_are_a_list_that_counts_a_retry_once(flow: LocalFlow) -> None:
     PLANS.update({name: lambda name=name: work.s(name) for name in NAMES})
     PLANS["doc2"] = lambda: 1 / 0
@@ -388,6 +393,7 @@ def test_a_failure_that_was_passed_on_opens_at_its_step(flow: LocalFlow, plan: s
 
 @skips_time
 @both_ways
+@pytest.mark.slow
 def test_the_time_before_a_manual_retry_is_a_wait_for_a_repair(flow: LocalFlow) -> None:
     BROKEN.add("a")
     PLANS["pay"] = lambda: work.s("a") | work

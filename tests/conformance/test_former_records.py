@@ -164,6 +164,7 @@ def test_a_later_run_does_not_depend_on_its_queues(control: Control) -> None:
 
 
 @pytest.mark.parametrize("has_rows", [True, False])
+@pytest.mark.slow
 def test_the_migration_notices_a_return_to_0_6_0(unmigrated: Control, has_rows: bool) -> None:
     control = unmigrated
     Schema(control.store.scheduling.database).migrate_to(RELEASE["0.7.0"].schema)

@@ -4,6 +4,7 @@ from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
 from msgspec import structs
 
 from flowctl.base.config.settings import load
@@ -48,6 +49,7 @@ def test_outbox_timers_and_joins_store_all_fields(store: Store) -> None:
         assert store.traffic.joins.arrive([arrival]) == {FULL_MESSAGE.id: [slot]}
 
 
+@pytest.mark.slow
 def test_a_backup_restores_all_fields_but_the_reply_address(store: Store, tmp_path: Path) -> None:
     chunks: list[bytes] = []
     store.sent_messages.keep_sent("ana")

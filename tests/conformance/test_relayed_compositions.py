@@ -66,6 +66,7 @@ def send_nested() -> Any:
     return entry.send("top")
 
 
+@pytest.mark.slow
 def test_readers_see_no_relays(flow: LocalFlow, store: Store) -> None:
     control = flow._control
     handle = send_nested()

@@ -191,6 +191,7 @@ def test_values_waiting_for_all_plugs_follow_a_renamed_source(control: Control) 
 
 
 @pytest.mark.parametrize("name", ["", "vat-rate"])
+@pytest.mark.slow
 def test_a_lock_on_a_user_prevents_the_new_name(control: Control, name: str) -> None:
     eve = replace(control, author=Author(who="eve", interface="cli"))
     kind, address = ("processor", f"stall/{name}") if name else ("network", "stall")

@@ -4,6 +4,8 @@ import asyncio
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+import pytest
+
 from flowctl import App, LocalFlow, Retry, parallel
 from flowctl.model.ids import new_id
 from flowctl.output.presenters import kinds
@@ -67,6 +69,7 @@ def test_commands_show_the_parts(flow: LocalFlow) -> None:
     assert sheet.document["parts"]["tasks.inner"] == {"done": 2, "total": 3, "failed": 0}
 
 
+@pytest.mark.slow
 def test_an_omitted_part_is_done_and_a_dead_letter_is_not(flow: LocalFlow) -> None:
     BROKEN.add("bad")
     omitting = work.map(["good", "bad"], on_failure="omit").send()

@@ -323,6 +323,7 @@ def test_a_row_is_deleted_with_the_record_of_its_call(store: Store) -> None:
     assert (state(store).has_ended, rows(store)) == (True, (0, 0))
 
 
+@pytest.mark.slow
 def test_recovery_closes_the_calls_whose_messages_are_missing(store: Store, tmp_path: Path) -> None:
     commit(store, finished_commit("run", output("kept"), missing := output("missing")))
     store.traffic.outbox.mark_sent([missing])
@@ -337,6 +338,7 @@ def test_recovery_closes_the_calls_whose_messages_are_missing(store: Store, tmp_
 
 
 @pytest.mark.parametrize("networks", [(), ("shop",)], ids=["all", "limited"])
+@pytest.mark.slow
 def test_a_read_does_not_grow_with_the_finished_calls(
     store: Store, networks: tuple[str, ...]
 ) -> None:

@@ -2,6 +2,7 @@
 
 from io import BytesIO
 
+import pytest
 from msgspec.structs import replace
 
 from flowctl.model.cluster.hosts import Host
@@ -66,6 +67,7 @@ def test_a_scheduler_with_a_new_name_replaces_one_that_has_ended(store: Store) -
     assert [role for _, role in roles(store)] == ["standby", "standby", "stopped"]
 
 
+@pytest.mark.slow
 def test_a_dump_keeps_the_hosts(store: Store) -> None:
     host = Host(address="root@h1", roles=("scheduler",), agent="h1")
     store.hosts.put([host])

@@ -295,6 +295,7 @@ def many(store: Store) -> None:
         (CallFilter(text="1000"), []),
     ],
 )
+@pytest.mark.slow
 def test_listings(store: Store, call_filter: CallFilter, found: list[str]) -> None:
     many(store)
     calls, number = store.traffic.calls.page(call_filter)

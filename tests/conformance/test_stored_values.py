@@ -94,6 +94,7 @@ def use_bucket(control: Control, server: minio.MinioServer) -> None:
         configuration.set_store(control, server.url)
 
 
+@pytest.mark.slow
 def test_a_value_lives_in_a_queue_a_timer_and_the_trash(control: Control, save: Socket) -> None:
     calls.send(control, save, [calls.bytes_payload(CONTENT)])
     calls.send(control, save, [calls.bytes_payload(CONTENT)], SendOptions(delay=1e7))
@@ -111,6 +112,7 @@ def test_a_value_lives_in_a_queue_a_timer_and_the_trash(control: Control, save: 
 
 
 @pytest.mark.parametrize("padding", [b"", b" ", b"  "])
+@pytest.mark.slow
 def test_a_value_lives_in_a_record_and_in_the_outbox(control: Control, padding: bytes) -> None:
     result, sent = stored(control), stored(control)
     commit = stores.finished_commit("a")

@@ -127,6 +127,7 @@ def test_a_commit_without_changes_makes_no_version_but_counts_as_live(me: Contro
         deploy(me, 2)
 
 
+@pytest.mark.slow
 def test_other_changes_keep_the_commit_or_return_to_an_earlier_one(me: Control) -> None:
     deploy(me, 1)
     deploy(me, 2)

@@ -137,6 +137,7 @@ def test_objects_of_data_processors() -> None:
             http_client.download(server.url)
 
 
+@pytest.mark.slow
 def test_the_timeout_includes_a_slow_body() -> None:
     def drip(handler: StreamRequestHandler) -> None:
         handler.wfile.write(HEAD + b"\r\n")

@@ -7,6 +7,7 @@ systems have.
 import re
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
@@ -100,6 +101,8 @@ def missing_names(system: str, files: list[str]) -> list[str]:
 
 if __name__ == "__main__":
     _files = portable_files()
-    _errors = [f"{system}: {line}" for system in SYSTEMS for line in missing_names(system, _files)]
+    with ThreadPoolExecutor() as _pool:
+        _found = {system: _pool.submit(missing_names, system, _files) for system in SYSTEMS}
+    _errors = [f"{system}: {line}" for system, lines in _found.items() for line in lines.result()]
     print("\n".join(_errors) or f"{len(_files)} files use only what macOS and Windows have")
     sys.exit(bool(_errors))

@@ -66,6 +66,7 @@ def test_alert_is_raised_only_if_the_condition_held_throughout(steps: list[Step]
 
 
 @given(st.lists(st.tuples(st.floats(0.1, 15), st.floats(50.1, 100)), max_size=60))
+@pytest.mark.slow
 def test_fluctuation_within_the_hysteresis_band_changes_nothing(steps: list[Step]) -> None:
     assert alert_changes(steps) == []
     high: list[Step] = [(1.0, 150.0)] * 12

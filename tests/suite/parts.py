@@ -8,7 +8,7 @@ Each test is in exactly one part. The first rule that applies decides:
 4. a fixture in `_BY_FIXTURE`;
 5. the folder, in `_BY_FOLDER`;
 6. `servers`, if the test uses RabbitMQ or Postgres;
-7. `long`, if the test has the mark `slow`: it takes more than half a second;
+7. `long`, if the test has the mark `slow`: it takes more than 0.3 seconds;
 8. otherwise `quick`.
 """
 

@@ -12,7 +12,7 @@ import pytest
 from tests.suite.parts import QUICK, is_main_use, part_of
 
 NAMED_AFTER = 1.0
-"""Seconds; twice the time that a quick test may take, for slow machines and first imports."""
+"""Seconds; three times the time that a quick test may take, for slow machines and first imports."""
 _PROPERTY = "slow_quick_test"
 
 
@@ -36,7 +36,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.section("quick tests that were not fast", yellow=True)
         terminalreporter.write_line("\n".join(sorted(lines, reverse=True)))
         terminalreporter.write_line(
-            "If a test takes more than half a second on an idle machine, add @pytest.mark.slow."
+            "If a test takes more than 0.3 seconds on an idle machine, add @pytest.mark.slow."
         )
 
 

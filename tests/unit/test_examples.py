@@ -82,6 +82,7 @@ def test_everything_public_is_shown_in_an_example_that_runs(kind: type) -> None:
     assert own - documented_names() - FOR_THE_CLIENT == set()
 
 
+@pytest.mark.slow
 def test_every_name_of_the_package_is_shown_in_an_example_that_runs() -> None:
     assert {
         name for name in flowctl.__all__ if not name.startswith("_")

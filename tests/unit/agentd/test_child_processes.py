@@ -114,6 +114,7 @@ def test_a_process_can_import_the_models_of_django(load: Any, tmp_path: Path) ->
     assert bench.result("in_pool", 0) == "contenttypes.ContentType"
 
 
+@pytest.mark.slow
 def test_code_can_be_pickled_and_shows_its_source(bench: Any) -> None:
     assert bench.result("pickles", 4) == 8
     function, lines = bench.result("sources")

@@ -3,6 +3,7 @@
 from pathlib import Path
 from queue import SimpleQueue
 
+import pytest
 from msgspec.structs import replace
 
 from agentd.machine.daemon_actions import BuildEnvironment
@@ -77,6 +78,7 @@ def test_a_failed_build_of_a_removed_deployment_is_forgotten() -> None:
     assert not builders.has_failed
 
 
+@pytest.mark.slow
 def test_executors_with_a_new_setup_start_at_once_after_failures(tmp_path: Path) -> None:
     class Stand(executor_harness.Stand):
         code = "import there_is_no_such_module"

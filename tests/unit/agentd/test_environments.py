@@ -97,6 +97,7 @@ def test_without_requirements_the_base_interpreter_is_used_in_isolation(
     assert run_python(built, probe) == "[]"
 
 
+@pytest.mark.slow
 def test_an_installation_without_a_venv_hides_its_packages_behind_an_empty_one(
     settings: Settings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -167,6 +168,7 @@ def test_processors_of_one_source_are_built_at_the_same_time(settings: Settings)
     assert set(found) == {build(assignment(), settings=settings).key}
 
 
+@pytest.mark.slow
 def test_failed_install_leaves_nothing_and_reports_the_last_lines(
     settings: Settings, tmp_path: Path
 ) -> None:

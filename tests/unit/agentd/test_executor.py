@@ -309,6 +309,7 @@ def do_something(*args, plugs={}, output={}, **kwargs):
     assert arguments == {"args": True, "kwargs": True}, "a join waits for none of them"
 
 
+@pytest.mark.slow
 def test_function_with_kwargs_gets_only_explicitly_declared_injections(load: Any) -> None:
     bench = load("def fetch(url, **options): return [url, options]\n", "fetch")
     assert json.loads(bench.call("fetch", "/x")[-1].body) == ["/x", {}]
@@ -655,6 +656,7 @@ def test_the_environment_is_clean(benches: Any, monkeypatch: pytest.MonkeyPatch)
     assert "PATH" in seen
 
 
+@pytest.mark.slow
 def test_signal_to_the_whole_service_interrupts_no_call(load: Any) -> None:
     code = """
 import multiprocessing, subprocess, time

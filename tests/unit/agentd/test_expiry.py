@@ -70,6 +70,7 @@ def expiring(seconds: float, reason: str = "") -> ActiveCall:
     return flows.item(flows.route(), expires=NOW + timedelta(seconds=seconds), reason=reason)
 
 
+@pytest.mark.slow
 def test_held_calls_expire_after_the_ttl_of_their_plug(flow: LocalFlow) -> None:
     for number in range(3):
         source.send(number)

@@ -77,6 +77,7 @@ def output_until_exit(bench: Bench) -> str:
         return text
 
 
+@pytest.mark.slow
 def test_hooks_surround_each_kind_of_task_and_cannot_hide_its_failure(load: Any) -> None:
     names = ("plain", "coroutine", "generator", "async_generator")
     bench = load(HEAD + HOOKS, *names)
@@ -182,6 +183,7 @@ def test_a_thread_that_outlives_its_call_cannot_send_in_the_next(load: Any, star
     assert (frames[-1].kind, frames[-1].head.get("sends")) == (Kind.DONE, None)
 
 
+@pytest.mark.slow
 def test_a_pool_sends_for_each_call_that_uses_it(load: Any) -> None:
     bench = load(HEAD + SENDS + LEFTOVERS, "run", place=PLACE)
     for _ in range(2):

@@ -171,6 +171,7 @@ def test_an_upload_names_what_its_checkout_lacks(tmp_path: Path) -> None:
         read_project(str(tmp_path))
 
 
+@pytest.mark.slow
 def test_a_plan_finds_the_filters_of_a_repository(repository: Repository) -> None:
     attributes = "keys/** filter=git-crypt\n*.ipynb filter=strip\n# a filter=old"
     repository.commit(attributes, "src/.gitattributes")

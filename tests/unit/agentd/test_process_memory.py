@@ -46,6 +46,7 @@ def family() -> Iterator[Family]:
         yield Family(first.pid, int(first.stdout.readline()), first.stdin, first.stdout)
 
 
+@pytest.mark.slow
 def test_shared_pages_count_once_until_a_fork_writes_to_them(family: Family) -> None:
     meter = FamilyMeter()
     shared = meter.measure([family.first], now=0.0)[family.first]

@@ -112,6 +112,7 @@ def test_a_branch_moves_and_the_old_checkout_stays(
     assert before.identity != after.identity
 
 
+@pytest.mark.slow
 def test_cached_checkout_is_used_when_the_remote_is_gone(
     tmp_path: Path, repository: Repository, log: BuildLog
 ) -> None:

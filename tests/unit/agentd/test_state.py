@@ -93,6 +93,7 @@ def f(x):
         assert printed_text(bench.call("f", x)) == f"tea {x}\n"
 
 
+@pytest.mark.slow
 def test_leftover_alarm_does_not_interrupt_a_later_call(load: Any) -> None:
     code = """
 import signal, time

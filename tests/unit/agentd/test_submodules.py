@@ -109,6 +109,7 @@ def test_unfetchable_submodule_fails_the_build_and_is_fetched_later(made: Reposi
     assert read(fetch(made), "common/rates/rates.txt") == "one"
 
 
+@pytest.mark.slow
 def test_submodule_with_updates_disabled_is_skipped(made: Repositories) -> None:
     made.git("app", "config", "-f", ".gitmodules", "submodule.common.update", "none")
     made.make("app", "without")

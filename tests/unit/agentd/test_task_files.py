@@ -117,6 +117,7 @@ def test_networks_that_shared_a_copy_in_an_earlier_release_keep_its_files(
     assert not Path(built(control, "later").paths[0], "invoice").exists()
 
 
+@pytest.mark.slow
 def test_private_instances_use_no_copy_of_the_cluster(control: Control, project: Path) -> None:
     folders = set()
     for _ in range(2):

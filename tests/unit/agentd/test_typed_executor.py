@@ -87,6 +87,7 @@ def test_an_app_runs_beside_an_older_flowctl(load: Any, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("is_typed", "kind"), [(True, "date"), (False, "str")])
+@pytest.mark.slow
 def test_plain_functions_are_converted_only_on_request(
     load: Any, is_typed: bool, kind: str
 ) -> None:

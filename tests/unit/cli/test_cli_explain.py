@@ -3,6 +3,8 @@
 import json
 from pathlib import Path
 
+import pytest
+
 from flowctl.output.render.basics.kinds import KINDS
 from tests.support.command import Command
 
@@ -19,6 +21,7 @@ def test_the_table_shows_the_meaning(tmp_path: Path) -> None:
     assert any(row.startswith("worker ") and "serves a deployment" in row for row in rows)
 
 
+@pytest.mark.slow
 def test_only_the_schemas_for_editors_accept_variables(tmp_path: Path) -> None:
     def strategy(*words: str) -> dict[str, object]:
         schema = json.loads(Command(tmp_path).ok("explain", *words, "-o", "json").out)

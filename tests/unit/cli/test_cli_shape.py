@@ -42,6 +42,7 @@ def test_unknown_column_or_filter_is_reported(flowctl: Command) -> None:
     assert 'invalid number "many"' in flowctl("ls", "processors", "--filter", "cpus>many").err
 
 
+@pytest.mark.slow
 def test_jq_accepts_any_output_and_prints_raw_strings(flowctl: Command) -> None:
     names = flowctl.ok("ls", "processors", "--jq", '.items[] | select(.name != "mail") | .name')
     assert sorted(names.out.split()) == ["parse", "store"]

@@ -132,6 +132,7 @@ def test_the_test_of_a_crash_does_not_end_pytest(command: Command, tmp_path: Pat
     "value", [TEXT, TEXT.encode(), {TEXT: [None, 1e300, TEXT * 20]}, json.loads("[" * 240 + "]" * 240)],
     ids=["text", "bytes", "long", "deep"],
 )  # fmt: skip
+@pytest.mark.slow
 def test_recorded_texts_remain_data(command: Command, value: object) -> None:
     with Flow("shop", state=load({"FLOWCTL_HOME": str(command.home)}).state) as flow:
         found = replace(

@@ -144,6 +144,7 @@ def test_a_given_up_item_is_omitted(flow: LocalFlow) -> None:
 
 
 @on_sqlite
+@pytest.mark.slow
 def test_all_commands_show_a_map_with_an_omitted_item_as_done(flow: LocalFlow) -> None:
     month = monthly(omit_cancelled=True)
     app.cancel_runs(B)

@@ -281,6 +281,7 @@ def test_an_error_plug_receives_the_failure_of_a_composition(flow: LocalFlow, ta
 
 
 @pytest.mark.parametrize("has_letter", [True, False])
+@pytest.mark.slow
 def test_a_clean_up_that_failed_after_a_cancellation_is_retried(
     flow: LocalFlow, has_letter: bool
 ) -> None:

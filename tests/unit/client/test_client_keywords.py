@@ -67,6 +67,7 @@ def sent(flow: Flow, socket: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("key", ["a.txt", "", 0, None])
+@pytest.mark.slow
 def test_a_required_parameter_receives_the_keyword_of_an_option(shop: Flow, key: Any) -> None:
     shop.p.read.send("logs", key=key)
     assert sent(shop, "read") == {"bucket": "logs", "key": key}

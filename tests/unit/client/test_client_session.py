@@ -17,6 +17,7 @@ from tests.support.scheduler_fixtures import HandClock
 from tests.support.stores import apply, processor, shop
 
 
+@pytest.mark.slow
 def test_a_socket_is_looked_up_again_only_after_a_change(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -143,6 +143,7 @@ def test_a_step_is_retried_with_its_first_argument_or_with_all(flow, shop, text)
     assert handle.result() == "1: 4.5"
 
 
+@pytest.mark.slow
 def test_a_record_is_the_first_argument_of_a_retry(flow, shop):
     handle = shop.first_item.send(shop.Order(1, []))
     edited = calls.json_payload('{"id": 1, "items": ["tea"]}')
@@ -151,6 +152,7 @@ def test_a_record_is_the_first_argument_of_a_retry(flow, shop):
     assert handle.result() == "tea"
 
 
+@pytest.mark.slow
 def test_a_retry_with_a_wrong_input_is_refused(flow, shop, monkeypatch):
     monkeypatch.setattr("flowctl.services.cluster.health.unserved_reason", lambda *_: "")
     shop.checkout.send(shop.Order(1, ["pot"]))
@@ -164,6 +166,7 @@ def test_the_request_of_an_approval_that_is_a_step_is_not_warned_of(shop):
     assert not [text for text in type_warnings(shop.app) if "is a step" in text]
 
 
+@pytest.mark.slow
 def test_plugs_that_a_step_does_not_follow_are_warned_of(flow, shop):
     shop.app.plug(shop.review, shop.report, on="reject")
     shop.app.plug(shop.price, shop.report, on="error", name="unpriced")
@@ -179,6 +182,7 @@ def test_plugs_that_a_step_does_not_follow_are_warned_of(flow, shop):
     assert all("to tasks.report was not followed" in output for output in outputs)
 
 
+@pytest.mark.slow
 def test_parallel_takes_a_generator(flow, shop):
     assert parallel(shop.size.s(b"x" * n) for n in (1, 2)).call() == [1, 2]
     with pytest.raises(InvalidInput, match="without steps"):

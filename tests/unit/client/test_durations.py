@@ -59,6 +59,7 @@ class Report:
         """Run once."""
 
 
+@pytest.mark.slow
 def test_decorators_accept_durations() -> None:
     (spec,) = python_flows.recipe(Report).spec.processors
     assert (spec.timeout, spec.retry.backoff) == (120, 0.25)

@@ -347,6 +347,7 @@ def test_each_call_gets_a_reused_array_as_it_was_given():
         assert [handle.result() for handle in score.send_many(sweep())] == [2, 4, 6]
 
 
+@pytest.mark.slow
 def test_steps_share_an_unchanged_array_in_a_file_that_ends_with_them(tmp_path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     weights = np.ones(100_000)

@@ -65,6 +65,7 @@ def labels(flow: LocalFlow, run_id: str) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("most_shown", [50, 2])
+@pytest.mark.slow
 def test_a_line_names_only_the_tenant_of_its_call(
     flow: LocalFlow, monkeypatch: pytest.MonkeyPatch, most_shown: int
 ) -> None:

@@ -68,6 +68,7 @@ def test_gathered_values_follow_their_plug_to_another_target(run):
 
 
 @pytest.mark.parametrize("rule", ["wait", "fail"])
+@pytest.mark.slow
 def test_a_gather_fails_if_a_value_has_lost_its_way(run, rule):
     gather = f"m all gather=p.each on_failure={rule}"
     run.begin(["each price", "price m", gather], [1, 2, 3])

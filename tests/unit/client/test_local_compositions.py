@@ -123,6 +123,7 @@ def test_a_collection_fails_with_its_part_and_continues_after_the_retry(flow, sh
     assert ledger(tmp_path) == ["charge 1 5.5", "checkout 1", "price pot", "price pot", "price tea"]
 
 
+@pytest.mark.slow
 def test_a_collection_omits_a_failed_part_if_told_to(flow, shop):
     assert shop.price.map(["pot", "cup"], on_failure="omit").call() == [Decimal(9)]
     assert [call.socket for call in flow.failures()] == ["tasks.price"]
@@ -214,6 +215,7 @@ def test_the_key_of_a_failure_in_a_cancelled_run_is_refused(flow, shop):
         keyed.send(shop.Order(1, ["pot"]))
 
 
+@pytest.mark.slow
 def test_a_program_is_refused_the_key_of_its_cancelled_composition(flow, shop):
     handle = shop.price.map(["pot"]).send(key="one")
     flow.failures()
@@ -242,6 +244,7 @@ def test_a_task_repeats_itself_by_returning_its_next_call(flow, shop):
     assert shop.count_down.call(5) == 0
 
 
+@pytest.mark.slow
 def test_statistics_count_each_function_once(flow, shop):
     shop.count_down.call(2)
     events = flow._control.store.dump()["event"]
@@ -286,6 +289,7 @@ def test_large_arguments_outlast_the_collection_of_unused_values(shop):
         assert handle.result() == 2_000_000
 
 
+@pytest.mark.slow
 def test_a_later_step_reads_the_approver_and_the_input_of_its_run(flow, shop):
     handle = shop.decide.send(shop.Order(1, ["tea"]))
     with pytest.raises(TimedOut):
@@ -301,12 +305,14 @@ def test_the_input_of_a_run_that_began_elsewhere_is_refused(flow, shop):
         shop.confirm.call(Approved("id", shop.Order(1, []), "ann", ""))
 
 
+@pytest.mark.slow
 def test_a_program_answers_the_join_of_a_typed_task(flow, shop):
     handle = shop.decide.send(shop.Order(7, []))
     assert shop.ship.answer(payment=shop.Order(7, ["card"])).result() == ["card"]
     assert handle.run_result(shop.ship) == ["card"]
 
 
+@pytest.mark.slow
 def test_the_result_of_a_run_is_the_failure_that_it_waits_for(flow, shop):
     assert shop.split.send([shop.Order(1, ["cup"])]).run_result(shop.summary) == ["1: 9"]
     with pytest.raises(CallFailed, match="pot"):
@@ -357,6 +363,7 @@ def has_incomplete_gather(flow):
     return [call.failure.type for call in errors(flow, socket="tasks.summary")] == ["incomplete"]
 
 
+@pytest.mark.slow
 def test_a_cancelled_task_is_not_awaited_by_its_gather(flow, shop):
     handle = shop.split.send([shop.Order(1, ["samovar"]), shop.Order(2, [])])
     flow.approvals(shop.review)
@@ -385,17 +392,20 @@ def test_an_omitted_step_is_not_retried(flow, shop):
         retrying.retry(flow._control, failed, named=True)
 
 
+@pytest.mark.slow
 def test_a_task_is_removed_with_its_failed_step(flow, shop):
     handle = shop.checkout.send(shop.Order(1, ["pot"]))
     removed_failures.remove(flow._control, errors(flow, names=(handle.id,)))
     assert errors(flow, socket="tasks.price") == []
 
 
+@pytest.mark.slow
 def test_an_empty_list_of_branches_is_a_composition(flow, shop):
     assert parallel([]).then(shop.summary).call() == []
     assert (parallel([]) | shop.summary).call() == []
 
 
+@pytest.mark.slow
 def test_every_call_of_a_composition_is_counted_before_and_after_its_retry(flow, shop, tmp_path):
     handle = shop.split.send([shop.Order(1, ["pot", "tea"])])
     flow.failures()

@@ -167,6 +167,7 @@ def test_an_awaited_failure_without_its_letter_stays_until_its_run_is_cancelled(
 
 
 @pytest.mark.parametrize("plugs", [[], ["join report on=error"]])
+@pytest.mark.slow
 def test_an_edited_value_keeps_its_argument_in_a_join_by_a_field(start, plugs):
     with start(BY_ID | {"report": "same"}, ["each join argument=a", *plugs]) as flow:
         flow.send("p.each", [{"id": 1}])
@@ -277,6 +278,7 @@ def test_a_tagged_failure_is_cancelled_alone(start, monkeypatch, plugs):
         assert flow.results("p.order") == [22]
 
 
+@pytest.mark.slow
 def test_the_queued_retry_of_a_tagged_failure_is_cancelled(start, monkeypatch):
     sockets = SOCKETS | {"same": {"task": "same", "tags": {"order": "id"}}, "order": "price_of"}
     with start(sockets, ["each same", "same order", "order all on=error"]) as flow:
@@ -303,6 +305,7 @@ def test_a_waiting_gather_is_not_called_a_join(start):
 
 
 @pytest.mark.parametrize("is_retried", [True, False])
+@pytest.mark.slow
 def test_no_copy_of_a_dead_letter_stays_after_an_edited_retry_or_a_removal(start, is_retried):
     with start({"price": "price"}, []) as flow:
         flow.send("p.price", 2)

@@ -299,6 +299,7 @@ def test_retried_calls_wait_for_room_in_a_full_queue(start, monkeypatch):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.slow
 def test_lists_that_divide_behind_their_generator_are_joined(start, seed):
     sockets = {"each": "each", "fork": "same", "only_odd": "only_odd", "pair": "pair"}
     plugs = ["each fork", "fork only_odd", "only_odd pair argument=a gather=p.each"]
@@ -324,6 +325,7 @@ def test_a_stream_whose_failure_was_reported_continues_in_its_retry(start, monke
 
 
 @pytest.mark.parametrize("task", ["all_optional", "any_named"])
+@pytest.mark.slow
 def test_a_join_without_required_arguments_runs_once(start, task):
     plugs = ["fork price", "price pair argument=a", "fork pair argument=b"]
     with start({"fork": "same", "price": "price", "pair": task}, plugs) as flow:

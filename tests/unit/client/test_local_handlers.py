@@ -36,6 +36,7 @@ def test_always_leaves_the_outcome_unchanged(flow):
 
 
 @pytest.mark.parametrize("handler", [tasks.undo, tasks.undo_async], ids=repr)
+@pytest.mark.slow
 def test_a_handler_that_raises_its_failure_finishes_and_passes_it_on(flow, handler):
     assert half.s(3).catch(handler).catch(explain).call() == "half: ValueError"
     assert flow.results(note) == ["undone"]
@@ -65,6 +66,7 @@ def test_a_deadline_fails_its_part(flow):
 
 
 @pytest.mark.parametrize("handler", [tasks.undo_batch, tasks.raise_batch], ids=repr)
+@pytest.mark.slow
 def test_a_batch_handler_passes_each_failure_on(flow, handler):
     flow.pause()
     handle = half.catch(handler).map([1, 2, 3], on_failure="keep").send()
@@ -92,6 +94,7 @@ def test_the_type_of_a_raised_failure_decides_nothing(flow, kind):
 
 
 @pytest.mark.parametrize("task", [tasks.page, tasks.row, tasks.untyped], ids=repr)
+@pytest.mark.slow
 def test_a_failure_is_told_from_a_similar_result(flow, task):
     result, failure = task.map([2, 3], on_failure="keep").call()
     assert result == task(2)

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import numpy as np
+import pytest
 
 from flowctl import LocalFlow
 
@@ -30,6 +31,7 @@ plugs:
 """
 
 
+@pytest.mark.slow
 def test_arrays_pass_typed_tasks_and_a_stream(tmp_path: Path) -> None:
     (file := tmp_path / "lab.yaml").write_text(RECIPE)
     values = np.arange(400_000)

@@ -194,6 +194,7 @@ def test_retention_keeps_a_canvas_whose_step_is_in_the_trash(flow, tmp_path):
 
 
 @pytest.mark.parametrize("is_purged", [False, True])
+@pytest.mark.slow
 def test_a_name_is_not_reused_while_a_canvas_has_it(flow, tmp_path, is_purged):
     user = start_steps(flow, tmp_path)
     if is_purged:

@@ -91,10 +91,12 @@ def assert_only_plan_checks(recipe, expected):
     assert of_flow == {}
 
 
+@pytest.mark.slow
 def test_an_app_is_not_checked(app):
     assert_only_plan_checks(app, OF_APPS)
 
 
+@pytest.mark.slow
 def test_an_app_that_is_named_as_text_is_not_checked(app):
     assert_only_plan_checks("planned_app:app", OF_APPS)
 

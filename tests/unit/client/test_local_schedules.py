@@ -182,6 +182,7 @@ def test_the_sockets_of_a_recipe_are_chosen_by_name(local_flow, tmp_path):
     ("own_socket", "name", "expected"),
     [("{every: 10m}", "tick", [6, 2]), ("{every: 10m}", "a.tick", [6, 0]), ("{}", "tick", [0, 2])],
 )
+@pytest.mark.slow
 def test_the_name_of_a_task_chooses_all_its_schedules(
     local_flow, tmp_path, own_socket, name, expected
 ):

@@ -126,6 +126,7 @@ def test_a_freed_key_starts_a_run_with_the_tags(flow: LocalFlow) -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.slow
 def test_a_program_and_a_task_start_one_run_with_one_key(seed: int) -> None:
     with LocalFlow(seed=seed) as flow:
         ended = receive.options(key="k1", separate=True).send(1)

@@ -49,6 +49,7 @@ def send(tmp_path):
 
 @both
 @pytest.mark.parametrize(("task", "left"), [("left", [1, 2]), ("nowhere", [])])
+@pytest.mark.slow
 def test_values_follow_the_routes(send, stream, task, left):
     flow = send(task, stream, BRANCHES, [1, 2])
     assert (flow.results("p.l"), flow.results("p.r")) == (left, [])
@@ -57,6 +58,7 @@ def test_values_follow_the_routes(send, stream, task, left):
 @pytest.mark.parametrize(
     ("task", "values"), [("switching", [1, 2]), ("switching", [1]), ("returning", [1])]
 )
+@pytest.mark.slow
 def test_a_stream_fails_if_its_routes_change(send, task, values):
     flow = send(task, True, BRANCHES, values)
     assert failure_types(flow) == ["output"]
@@ -81,6 +83,7 @@ def test_a_value_of_a_stream_without_a_partner_fails(send):
 
 @both
 @pytest.mark.parametrize("task", ["parity", "left"])
+@pytest.mark.slow
 def test_a_branch_that_is_never_chosen_skips_the_join(send, stream, task):
     flow = send(task, stream, JOIN, [1, 3])
     flow.send("p.g", [5] if task == "left" else [2])
@@ -88,11 +91,13 @@ def test_a_branch_that_is_never_chosen_skips_the_join(send, stream, task):
 
 
 @both
+@pytest.mark.slow
 def test_zip_pairs_the_values_for_chosen_plugs(send, stream):
     assert send("parity", stream, JOIN, [1, 3, 2, 4], join="zip").results("p.j") == [[1, 2], [3, 4]]
 
 
 @both
+@pytest.mark.slow
 def test_the_lists_of_chosen_plugs_are_joined(send, stream):
     plugs = [*BRANCHES, "l j argument=a gather=p.g", "r j argument=b gather=p.g"]
     assert send("parity", stream, plugs, [1, 2, 3]).results("p.j") == [[[1, 3], [2]]]

@@ -24,6 +24,7 @@ FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 
 
 @pytest.mark.parametrize("typed", ["true", "false"])
+@pytest.mark.slow
 def test_a_delivery_completes_one_join_by_field(tmp_path: Path, typed: str) -> None:
     (file := tmp_path / "shop.yaml").write_text(RECIPE % typed)
     with LocalFlow() as flow:

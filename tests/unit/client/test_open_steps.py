@@ -91,6 +91,7 @@ def charges_after_return(flow, tmp_path):
     return [line for line in ledger(tmp_path) if line.startswith("charge")]
 
 
+@pytest.mark.slow
 def test_a_run_that_can_continue_is_not_repeated(flow, shop, tmp_path):
     control, first = flow._control, stopped_run(flow, shop)
     with pytest.raises(Refused, match=r"stopped at its step tasks\.total") as refusal:
@@ -103,6 +104,7 @@ def test_a_run_that_can_continue_is_not_repeated(flow, shop, tmp_path):
 
 
 @pytest.mark.parametrize(("items", "prices"), [(["tea", "cup"], [4.5, 9]), (["tea", "pot"], [4.5])])
+@pytest.mark.slow
 def test_removed_steps_are_omitted_only_if_they_fail_after_their_return(flow, shop, items, prices):
     control, queue = flow._control, "shop.tasks.price"
     request(flow, "tasks.price", Desired.PAUSED)

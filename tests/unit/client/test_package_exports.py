@@ -26,6 +26,7 @@ assert "pika" not in sys.modules and "typer" not in sys.modules
 """
 
 
+@pytest.mark.slow
 def test_importing_the_package_loads_only_the_place_for_its_dispatcher() -> None:
     done = subprocess.run(
         [sys.executable, "-I", "-c", PROGRAM], capture_output=True, text=True, check=True

@@ -49,6 +49,7 @@ def replay_and_keep_letters(flow, call_id):
 
 
 @pytest.mark.parametrize("words", [["retry", DEAD], ["move", DEAD, "tenants.tasks.charge"]])
+@pytest.mark.slow
 def test_a_dead_letter_of_a_replayed_run_stays(flow, words):
     BROKEN.add("a")
     handle = bill.send("a")

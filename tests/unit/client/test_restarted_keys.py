@@ -110,6 +110,7 @@ def test_an_omitted_item_is_no_reason_to_start_again(flow: LocalFlow) -> None:
 
 @on_sqlite
 @pytest.mark.parametrize("on_failure", ["fail", "omit"])
+@pytest.mark.slow
 def test_a_map_with_a_result_does_not_start_again(flow: LocalFlow, on_failure: Any) -> None:
     PLANS["a"] = lambda: bill.map(["a", "b"], on_failure=on_failure, omit_cancelled=True)
     month = start(run_plan)
@@ -146,6 +147,7 @@ def test_a_failed_replay_ends_with_the_restart(flow: LocalFlow) -> None:
 
 @on_sqlite
 @pytest.mark.parametrize("task", [charge, bill])
+@pytest.mark.slow
 def test_nobody_is_advised_to_replay_restarted_work(flow: LocalFlow, task: Any) -> None:
     BROKEN.add("a")
     first = start(task)
@@ -157,6 +159,7 @@ def test_nobody_is_advised_to_replay_restarted_work(flow: LocalFlow, task: Any) 
 
 
 @pytest.mark.parametrize(("task", "has_letter"), [(charge, True), (charge, False), (bill, True)])
+@pytest.mark.slow
 def test_a_retry_is_refused_if_a_restart_overtakes_it(
     flow: LocalFlow, monkeypatch: pytest.MonkeyPatch, task: Any, has_letter: bool
 ) -> None:
@@ -247,6 +250,7 @@ def test_a_key_of_a_task_starts_again_after_its_retry_has_failed(flow: LocalFlow
     assert DONE == ["a"]
 
 
+@pytest.mark.slow
 def test_senders_at_once_get_one_new_call(flow: LocalFlow, state_url: str) -> None:
     BROKEN.add("a")
     first = CallId(start(provision).id)

@@ -4,6 +4,7 @@ import ast
 import json
 from pathlib import Path
 
+import pytest
 from msgspec import structs
 
 from flowctl.base import decoding
@@ -75,6 +76,7 @@ def test_options_have_the_types_and_defaults_of_their_fields() -> None:
             assert declared[field.name] == (field.type, field.default)
 
 
+@pytest.mark.slow
 def test_messages_are_built_only_by_their_constructors_and_the_decoder() -> None:
     builders = {
         path.name

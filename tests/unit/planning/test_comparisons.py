@@ -84,6 +84,7 @@ def test_a_field_that_is_random_for_some_inputs_is_compared_for_the_others() -> 
 
 @pytest.mark.parametrize("values", [2, 5, 100, 1000])
 @pytest.mark.parametrize("items", [1, 8])
+@pytest.mark.slow
 def test_values_that_repeat_by_chance_are_no_change(values: int, items: int) -> None:
     random = Random(values)
 

@@ -363,6 +363,7 @@ def test_stored_evidence_continues_as_if_it_had_stayed_in_memory() -> None:
         (["failed"] * 20, Action.WITHDRAW, "failed in 20 of 20"),
     ],
 )
+@pytest.mark.slow
 def test_a_new_socket_is_judged_by_its_outcomes(
     good_canary: str, statuses: list[str], action: Action, words: str
 ) -> None:

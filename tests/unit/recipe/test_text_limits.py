@@ -29,6 +29,7 @@ def test_repeated_text_is_limited(value: str, reason: str) -> None:
         assert reason in caught.value.problems[0].message
 
 
+@pytest.mark.slow
 def test_long_code_may_be_shared() -> None:
     others = "".join(f"  p{number}: *p\n" for number in range(20))
     text = f"network: n\nprocessors:\n  p: &p {{source: {{code: '#{LONG}'}}}}\n{others}"

@@ -187,6 +187,7 @@ def test_an_earlier_run_that_is_reopened_holds_the_schedule(floor, monkeypatch, 
 
 
 @pytest.mark.parametrize("overlap", list(Overlap))
+@pytest.mark.slow
 def test_a_retry_warns_if_runs_of_a_schedule_would_overlap(plain, overlap):
     def warning(*messages):
         failed = plain.control.store.traffic.calls.find([message.id for message in messages])
@@ -564,6 +565,7 @@ def test_a_new_period_does_not_repeat_the_days_of_earlier_runs(floor):
     assert floor.backfill("2026-03-10").labels == ["2026-03-11"]
 
 
+@pytest.mark.slow
 def test_a_backfill_of_long_runs_leaves_the_executors_to_the_regular_run(floor):
     floor.schedule(cron="0 13 * * *")
     floor.backfill("2026-03-01", "2026-03-09", at_once=1)

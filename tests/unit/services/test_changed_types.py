@@ -110,6 +110,7 @@ def test_steps_that_have_ended_do_not_count(docs, warnings):
     assert not warnings("read(name: str)", "read(name: int)")
 
 
+@pytest.mark.slow
 def test_a_result_in_a_list_is_checked_at_its_place(docs, warnings):
     waiting = docs.review.s(docs.Page("a"))
     (parallel(docs.bind.s([]), waiting) | docs.pair).send()
@@ -159,6 +160,7 @@ def test_a_plan_says_when_it_has_not_read_all_values(docs, warnings, monkeypatch
     assert "too many runs are open" in warnings(*NEW_FIELD)[-1]
 
 
+@pytest.mark.slow
 def test_queued_messages(docs, warnings):
     delayed = docs.store.options(delay="1h").send(docs.Page("a"), shelf=3).id[:12]
     step = docs.read.s("b").then(docs.store.options(delay="1h"), shelf=4).send().id[:12]

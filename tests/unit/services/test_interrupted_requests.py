@@ -77,6 +77,7 @@ def test_the_next_leader_repeats_no_change(
     assert count_waiting(control) == {SOURCE: 2, TARGET: 0, BIN: 0}
 
 
+@pytest.mark.slow
 def test_next_leader_finishes_repeatable_requests(control: Control) -> None:
     for act, expected in (
         (lambda queues: [message.id for message in queues.peek(SOURCE)], ["1", "2"]),

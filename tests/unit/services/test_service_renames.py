@@ -1,5 +1,7 @@
 """What waits in the queue of a plug that gets another name goes along, whatever else changes."""
 
+import pytest
+
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.services.control import Control
 from flowctl.services.networks import recipe_reading, recipes
@@ -18,6 +20,7 @@ def network(name: str, others: int) -> NetworkSpec:
     return shop(processors=(*shop().processors, wide), plugs=(plug, *more))
 
 
+@pytest.mark.slow
 def test_messages_follow_when_many_plugs_are_new(control: Control) -> None:
     apply(control.store, network("old", 0))
     queues.ensure(control, ["shop.old"])

@@ -193,6 +193,7 @@ def test_failure_to_spawn_a_process_affects_no_other_executor(
     stand.crew.close()
 
 
+@pytest.mark.slow
 def test_pool_is_idle_when_all_desired_executors_are_idle(stand: Stand) -> None:
     pool = stand.crew.pool
     assert pool.is_idle

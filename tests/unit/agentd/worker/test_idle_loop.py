@@ -115,6 +115,7 @@ def test_connection_that_ends_during_plain_code_is_noticed(
     assert stand.result() is True
 
 
+@pytest.mark.slow
 def test_loop_that_the_code_runs_in_a_thread_is_left_alone(stand: Stand) -> None:
     stand.call("nothing")
     assert stand.call("move_to_thread") is True

@@ -32,6 +32,7 @@ def test_long_chain_fits_as_cards_with_labels(width: int, height: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
+@pytest.mark.slow
 def test_wrapped_picture_has_the_edges_of_its_graph(seed: int) -> None:
     random = Random(seed)
     names = [f"task{number}" for number in range(random.randint(8, 14))]

@@ -36,6 +36,7 @@ def test_a_deleted_network_is_drawn_as_it_was(flowctl: Command) -> None:
     assert "store" not in second.out
 
 
+@pytest.mark.slow
 def test_the_document_names_the_time_and_what_is_unknown(flowctl: Command) -> None:
     found = flowctl.ok("graph", "shop", "--at", "150m", "-o", "json").json
     assert [vertex["name"] for vertex in found["vertices"]] == ["parse", "store"]

@@ -181,6 +181,7 @@ def test_branch_that_ends_on_a_slow_clock_is_no_step_before_the_next() -> None:
 
 
 @pytest.mark.parametrize("case", ["nested", "catch", "failure"])
+@pytest.mark.slow
 def test_database_counts_the_calls_of_a_large_run(
     case: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -28,6 +28,7 @@ EVERY_WAY = [
 
 
 @pytest.mark.parametrize("options", EVERY_WAY, ids=repr)
+@pytest.mark.slow
 def test_the_reference_is_drawn_right(options: PictureOptions) -> None:
     reference = graph(*R1)
     drawing = draw(reference, options)
@@ -38,6 +39,7 @@ def test_the_reference_is_drawn_right(options: PictureOptions) -> None:
 @pytest.mark.parametrize("path", RECIPES, ids=lambda path: path.parent.name)
 @pytest.mark.parametrize("grain", VertexKind)
 @pytest.mark.parametrize("orient", Orient)
+@pytest.mark.slow
 def test_every_shipped_recipe_is_drawn_right(path: Path, grain: VertexKind, orient: Orient) -> None:
     spec = parse(path.read_text(), source=str(path), folder=str(path.parent))
     found = flow_graphs.graph(topology_of(spec), flow_graphs.GraphSelection(grain, rows=True))

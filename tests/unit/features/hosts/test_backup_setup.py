@@ -264,6 +264,7 @@ def test_the_plan_warns_if_tasks_can_read_backups(
     assert [host for host, line in warnings if "tasks can read" in line] == expected
 
 
+@pytest.mark.slow
 def test_only_a_unit_of_the_administrator_is_renamed(tmp_path: Path) -> None:
     job, service, timer = (tmp_path / name for name in ("job", "service", "timer"))
     reports: list[str] = []

@@ -34,6 +34,7 @@ def host(folder: Path, **programs: str) -> Shell:
     return Shell(["env", f"PATH={tools}", f"HOME={folder}", "sh", "-c"], print)
 
 
+@pytest.mark.slow
 def test_a_login_with_sudo_runs_all_commands_through_it(tmp_path: Path) -> None:
     root = host(tmp_path, id=ANN, sudo=WORKING_SUDO).as_root()
     assert root.run(["sh", "-c", "echo $THROUGH"]) == "sudo\n"

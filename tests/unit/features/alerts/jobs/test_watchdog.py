@@ -88,6 +88,7 @@ def test_the_monitor_is_not_called_while_no_alert_can_be_delivered(control: Cont
 @pytest.mark.parametrize(
     ("code", "body", "cause"), [(404, f"no {TOKEN}", "404"), (200, "OK (not found)", "not found")]
 )
+@pytest.mark.slow
 def test_a_failure_is_shown_without_the_secret(
     control: Control, code: int, body: str, cause: str
 ) -> None:
