@@ -21,10 +21,6 @@ ATTENTIVE_FOR = 2.5
 """Seconds of quick reads after an announcement: writers omit further ones for a second."""
 WARY_FOR = 600.0
 """The same after work was found late, because a writer had not announced it."""
-OLDER_CLIENTS_FOR = 30 * 86400.0
-"""The same after an upgrade: applications keep their clients for a while, which leave no trace."""
-_ANNOUNCING_SCHEMA = 70
-"""The first one whose programs announce their work."""
 
 
 class Job(Enum):
@@ -56,7 +52,7 @@ class DueWatch:
         self._woken_at = dict.fromkeys(Job, -inf)
         # Writers may omit announcements for one that has gone to the previous leader.
         self._attentive_until = control.clock.monotonic() + ATTENTIVE_FOR
-        self._wary_until: float | None = None
+        self._wary_until = -inf
         self._is_resting = False
         """Whether the last read was followed by a long sleep."""
 
@@ -75,10 +71,6 @@ class DueWatch:
         self._is_resting = False
         agenda = self._control.store.agenda.read(self._flow_cache.fresh().holding)
         now = self._control.clock.monotonic()
-
-        if self._wary_until is None:
-            upgraded = self._control.store.seconds_since_upgrade(_ANNOUNCING_SCHEMA)
-            self._wary_until = now - upgraded + OLDER_CLIENTS_FOR
 
         overdue = inf if agenda.has_decisions else -_first_announced(agenda)
         if was_resting and overdue > QUICK and now >= self._attentive_until:

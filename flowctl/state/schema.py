@@ -12,7 +12,6 @@ excludes: `0060_end_of_0_8_0_needs_0059.sql`.
 
 import re
 from functools import cache
-from math import inf
 from pathlib import Path
 from string import Template
 from typing import Any
@@ -183,16 +182,6 @@ class Schema(Repository):
         earlier = f"SELECT 1 FROM {_VERSIONS} WHERE version = {mark} AND applied_at <= created_at"
         query = f"SELECT name FROM network WHERE NOT EXISTS ({earlier}) ORDER BY name"
         return [name for (name,) in self.database.execute(query, [version]).fetchall()]
-
-    @reading
-    def seconds_since_upgrade(self, version: int) -> float:
-        """Return the age of a migration; infinity unless the database had a network before it."""
-        mark = self.database.driver.parameter
-        first = f"SELECT MIN(applied_at) FROM {_VERSIONS}"
-        older = f"SELECT 1 FROM network WHERE created_at BETWEEN ({first}) AND applied_at"
-        query = f"SELECT applied_at FROM {_VERSIONS} WHERE version = {mark} AND EXISTS ({older})"
-        row = self.database.execute(query, [version]).fetchone()
-        return self.database.clock.now().timestamp() - row[0] / 1e6 if row else inf
 
     @reading
     def age_at(self, version: int) -> float | None:

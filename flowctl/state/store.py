@@ -402,10 +402,6 @@ class Store:
         """Return the networks that existed before the migration to a version of the schema."""
         return self._schema.older_networks(version)
 
-    def seconds_since_upgrade(self, version: int) -> float:
-        """Return the age of a migration; infinity unless the database had a network before it."""
-        return self._schema.seconds_since_upgrade(version)
-
     def age_at(self, version: int) -> float | None:
         """Return the age of the database at a migration, in seconds; None if that is pending."""
         return self._schema.age_at(version)

@@ -7,13 +7,10 @@ import pytest
 
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
-from flowctl.state.db.drivers import Mode
-from flowctl.state.db.fields import micros
 from schedulerd.daemon import NEVER, Daemon
 from schedulerd.due_watch import (
     ATTENTIVE_FOR,
     BACKSTOP,
-    OLDER_CLIENTS_FOR,
     QUICK,
     WARY_FOR,
     DueWatch,
@@ -61,22 +58,6 @@ def test_it_keeps_looking_after_an_announcement_as_writers_omit_the_next(watch: 
     assert not watch.watch.announce(), "a burst causes no further reads"
     assert watch.after(ATTENTIVE_FOR - QUICK) == QUICK
     assert watch.after(2 * QUICK) == BACKSTOP
-
-
-@pytest.mark.parametrize("is_upgraded", [False, True])
-def test_it_polls_quickly_for_the_clients_that_an_upgrade_leaves(
-    control: Control, clock: Any, is_upgraded: bool
-) -> None:
-    stores.apply(control.store, stores.shop())
-    migrated_at = micros(clock.now()) + (1 if is_upgraded else -1)
-    database = control.store._database
-    times = f"CASE WHEN version = 1 THEN 0 ELSE {migrated_at} END"
-    statement = f"UPDATE schema_version SET applied_at = {times}"
-    database.run(lambda: database.execute(statement), Mode.WRITE)
-
-    watch = Watch(control, clock)
-    assert watch.after(OLDER_CLIENTS_FOR - 60) == (QUICK if is_upgraded else BACKSTOP)
-    assert watch.after(120) == BACKSTOP
 
 
 def test_after_work_that_nobody_has_announced_it_polls_quickly_for_a_while(watch: Watch) -> None:
