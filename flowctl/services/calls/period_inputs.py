@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from datetime import datetime
+from operator import attrgetter
 
 from msgspec import Struct
 
@@ -113,24 +114,46 @@ def read(
     control: Control, graph: PeriodGraph, task: QueueName, period: Period, *, results: bool = False
 ) -> Needs:
     """Return what a period needs; the records have their `results` on request."""
-    by_task = [
-        records_of(control, other, related(period, graph.schedules[other]), with_payloads=results)
-        for other in graph.upstream[task]
-        if other
-    ]
-    return Needs(task, by_task, graph.unknown(task))
+    return read_all(control, graph, task, [period], results=results)[0]
+
+
+def read_all(
+    control: Control,
+    graph: PeriodGraph,
+    task: QueueName,
+    selected: Sequence[Period],
+    *,
+    results: bool = False,
+) -> list[Needs]:
+    """Return what each of some ascending periods needs, with one read for each needed task."""
+    all_needs = [Needs(task, [], graph.unknown(task)) for _ in selected]
+
+    for other in filter(None, graph.upstream[task]):
+        groups = [related(period, graph.schedules[other]) for period in selected]
+        distinct = {period.key: period for group in groups for period in group}
+        records = records_of(control, other, list(distinct.values()), with_payloads=results)
+        by_key = {record.due_at: record for record in records}
+
+        for needs, group in zip(all_needs, groups, strict=True):
+            needs.by_task.append([by_key[period.key] for period in group])
+
+    return all_needs
 
 
 def outdated(control: Control, socket: Socket, records: Iterable[DueRecord]) -> set[datetime]:
     """Return the keys of the good records of a task that a further run would renew."""
     graph = read_graph(control)
     schedule = graph.schedules[socket.queue]
+    good = [
+        (period, record)
+        for record in sorted(records, key=attrgetter("due_at"))
+        if record.outcome is DueOutcome.GOOD
+        if (period := periods.period_of(schedule, record.due_at))
+    ]
 
-    def can_renew(record: DueRecord) -> bool:
-        period = periods.period_of(schedule, record.due_at)
-        return period is not None and read(control, graph, socket.queue, period).renew(record)
-
-    return {one.due_at for one in records if one.outcome is DueOutcome.GOOD and can_renew(one)}
+    all_needs = read_all(control, graph, socket.queue, [period for period, _ in good])
+    pairs = zip(good, all_needs, strict=True)
+    return {record.due_at for (_, record), needs in pairs if needs.renew(record)}
 
 
 def input_of(

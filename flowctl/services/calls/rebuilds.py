@@ -17,7 +17,6 @@ from flowctl.model.addresses import QueueName, network_of, short_name_of
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.due_records import DueOutcome, DueRecord
-from flowctl.model.cluster.period_states import rebuilt_since
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.period_graph import PeriodGraph, task_name
 from flowctl.model.networks.periods import Period
@@ -67,12 +66,12 @@ class Rebuild(Struct, frozen=True, kw_only=True):
             return dependents
 
         step = self.plan.from_step and f"from the step {self.plan.from_step.rpartition('.')[2]}, "
-        former = (
-            "unchanged"
-            if self.former_code == [self.code]
-            else f"before: {first_of(self.former_code)}"
-        )
-        return [f"{step}with {self.code}{f' ({former})' if self.former_code else ''}", *dependents]
+        line = f"{step}with {self.code}"
+        if self.former_code == [self.code]:
+            line += " (unchanged)"
+        elif self.former_code:
+            line += f" (before: {first_of(self.former_code)})"
+        return [line, *dependents]
 
 
 def prepare(control: Control, plan: BackfillPlan) -> Rebuild:
@@ -236,32 +235,18 @@ def _affected(
     def is_planned(record: DueRecord) -> bool:
         return record.due_at in planned.get(record.socket, ())
 
-    def runs(record: DueRecord, needed: Sequence[DueRecord]) -> bool:
+    def runs(record: DueRecord, needs: period_inputs.Needs) -> bool:
         is_good = record.outcome is DueOutcome.GOOD
+        needed = needs.records
         if any(map(is_planned, needed)):
             return is_good or all(is_planned(one) or not one.outcome.needs_run for one in needed)
-
-        if record.due_at in queued or any(one.outcome is not DueOutcome.GOOD for one in needed):
+        if record.due_at in queued or not needs.are_good:
             return False
-        return bool(rebuilt_since(record, needed)) if is_good else record.outcome.needs_run
+        return needs.renew(record) if is_good else record.outcome.needs_run
 
     records = period_inputs.records_of(control, task, due)
-    needs = _needed_records(control, graph, task, due)
-    return list(compress(due, map(runs, records, needs, strict=True)))
-
-
-def _needed_records(
-    control: Control, graph: PeriodGraph, task: QueueName, due: Sequence[Period]
-) -> list[list[DueRecord]]:
-    """Return the records that each period needs, with one read for each task."""
-    needs: list[list[DueRecord]] = [[] for _ in due]
-    for other in filter(None, graph.upstream[task]):
-        groups = [period_inputs.related(one, graph.schedules[other]) for one in due]
-        distinct = list({one.key: one for group in groups for one in group}.values())
-        by_key = {one.due_at: one for one in period_inputs.records_of(control, other, distinct)}
-        for records, group in zip(needs, groups, strict=True):
-            records += (by_key[period.key] for period in group)
-    return needs
+    all_needs = period_inputs.read_all(control, graph, task, due)
+    return list(compress(due, map(runs, records, all_needs, strict=True)))
 
 
 def _obstacle(control: Control, graph: PeriodGraph, task: QueueName) -> str:
