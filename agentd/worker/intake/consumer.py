@@ -216,7 +216,13 @@ class Consumer:
         for number, lane in enumerate(self._queues):
             size = by_lane.get(lane, by_lane.get(kind_of_lane(lane), 0))
             size += self._left_behind[lane] if size else 0
-            window = Window(size, accepts, lane in singly, in_order, self.is_recorded)
+            window = Window(
+                size,
+                is_busy=accepts,
+                singly=lane in singly,
+                in_order=in_order,
+                is_recorded=self.is_recorded,
+            )
             subscription = self._subscriptions.get(number)
             if subscription and window != self._applied.get(number):
                 self._applied[number] = window
