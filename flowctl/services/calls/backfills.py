@@ -5,9 +5,8 @@
 
 import shlex
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
-from itertools import islice
+from collections.abc import Mapping, Sequence
+from datetime import datetime
 from typing import Literal
 
 from msgspec import Struct
@@ -17,32 +16,24 @@ from flowctl.base.text.formatting import plural
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.addresses import QueueName, address_of_queue
 from flowctl.model.cluster.access import Right
-from flowctl.model.cluster.due_records import Backfill, DueOutcome, DueRecord
+from flowctl.model.cluster.due_records import Backfill, DueOutcome
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.cluster.period_states import OUTDATED
 from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.periods import Period
-from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
+from flowctl.model.networks.schedule import Catchup, Overlap
 from flowctl.model.networks.stored_schedules import StoredSchedule
 from flowctl.planning import periods
-from flowctl.planning.moved_times import records_by_time
-from flowctl.planning.schedule import due_text, latest, next_due, times_between, zone_of
-from flowctl.recipe.syntax.times import moment
+from flowctl.planning.schedule import zone_of
+from flowctl.services.calls.due_ranges import label_of, records_for, times_in
 from flowctl.services.control import Control
 lazy from flowctl.services import change_log
-lazy from flowctl.services.calls import due_outcomes, period_inputs, schedules
+lazy from flowctl.services.calls import period_inputs, schedules
 
-MAX_TIMES = 100_000
-"""Due times in one backfill."""
 AT_ONCE = 3
 """The open runs of a backfill by default, if its schedule allows overlaps."""
 MOST_AT_ONCE = 1000
-_EARLIEST = datetime(1900, 1, 1, tzinfo=UTC)
-_INSTANT = timedelta(microseconds=1)
-_LONGEST_GAP = timedelta(days=1500)
-"""More than the time between two due times of any cron expression of a year."""
-_DELETED = "its record was deleted"
 QUEUED = "queued"
 """Counts the due times that an earlier backfill or `catchup` is going to run."""
 
@@ -148,12 +139,6 @@ def _counted(counts: Mapping[str, int]) -> str:
     return ", ".join(f"{count:,} {name}" for name, count in counts.items())
 
 
-def label_of(schedule: Schedule, due: datetime) -> str:
-    """Return the name of a record's `due_at`: that of its period, or its due time."""
-    period = periods.period_of(schedule, due)
-    return period.label if period else due_text(schedule, due)
-
-
 def plan(
     control: Control,
     address: str,
@@ -242,14 +227,12 @@ def _plan(
         else:
             staying[outcome.value] += 1
 
+    good = {record.due_at for record in records.values() if record.outcome is DueOutcome.GOOD}
     return BackfillPlan(
         socket=socket,
         stored=stored,
         due=due,
-        good=sorted(
-            {one.due_at for one in records.values() if one.outcome is DueOutcome.GOOD}
-            - {*due, *earlier}
-        ),
+        good=sorted(good.difference(due, earlier)),
         running=running,
         staying=staying,
         continued=list(continued.values()),
@@ -264,116 +247,6 @@ def _check_at_once(at_once: int) -> None:
     if not 0 <= at_once <= MOST_AT_ONCE:
         remedy = f"give a number from 1 to {MOST_AT_ONCE:,}"
         raise InvalidInput(f"a backfill cannot have {at_once:,} runs at once", remedy=remedy)
-
-
-def records_for(
-    control: Control, stored: StoredSchedule, times: Sequence[datetime]
-) -> dict[datetime, DueRecord]:
-    """Return the record of each of these ascending times that has one, with its present outcome.
-
-    A time whose record may have been deleted gets one with an unknown outcome.
-    """
-    if not times:
-        return {}
-    schedule = stored.schedule
-    may_have_moved = not (schedule.period or schedule.at)
-    around = _with_neighbours(stored, times) if may_have_moved else times
-    records = control.store.due_records.between(stored.fire_name, around[0], around[-1])
-
-    # The scheduler may not have noticed the end of a run.
-    running = [record for record in records if record.outcome is DueOutcome.RUNNING]
-    derived = {one.due_at: one for one in due_outcomes.with_outcomes(control, running)}
-    by_key = {record.due_at: derived.get(record.due_at, record) for record in records}
-    if may_have_moved:
-        by_key = records_by_time(schedule, around, map(_as_due_time(schedule), by_key.values()))
-
-    name = stored.fire_name
-    since = control.store.scheduling.remembered_since(name)
-    deleted = DueRecord(socket=name, due_at=times[0], outcome=DueOutcome.UNKNOWN, reason=_DELETED)
-    return {due: replace(deleted, due_at=due) for due in times if since and due < since} | by_key
-
-
-def _as_due_time(schedule: Schedule) -> Callable[[DueRecord], DueRecord]:
-    """Return a function that moves the record of a former `period` to its due time."""
-
-    def move(record: DueRecord) -> DueRecord:
-        if not record.period:
-            return record
-        period = Period.of_key(record.due_at, zone_of(schedule))
-        return replace(record, due_at=periods.due_of(schedule, period))
-
-    return move
-
-
-def _with_neighbours(stored: StoredSchedule, times: Sequence[datetime]) -> list[datetime]:
-    """Add the due times before and after a range, for which records near its ends may stand."""
-    schedule = stored.schedule
-    first, last = times[0], times[-1]
-    if schedule.cron:
-        before = latest(schedule, first - _LONGEST_GAP, first - _INSTANT)
-    else:
-        before = first - timedelta(seconds=schedule.every)
-    return [due for due in (before, *times, next_due(schedule, last)) if due]
-
-
-def times_in(stored: StoredSchedule, start: str, end: str, now: datetime) -> list[datetime]:
-    """Return the due times of a range, or the keys of its periods; those to come are omitted.
-
-    Raises:
-        InvalidInput: the range is invalid, or has too many.
-    """
-    schedule = stored.schedule
-    first, last = _range(schedule, start, end, now)
-    if schedule.period:
-        found = _complete_keys(schedule, first, last, now, has_end=bool(end))
-    else:
-        found = times_between(schedule, stored.handled_until, first, min(last, now))
-
-    times = list(islice(found, MAX_TIMES + 1))
-    if len(times) > MAX_TIMES:
-        raise InvalidInput(
-            f"the range has more than {MAX_TIMES:,} due times, the limit of one backfill",
-            remedy=f"split it; the first part can end at {label_of(schedule, times[-2])}",
-        )
-    return times
-
-
-def _complete_keys(
-    schedule: Schedule, first: datetime, last: datetime, now: datetime, *, has_end: bool
-) -> Iterator[datetime]:
-    assert schedule.period
-    for named in (first, last) if has_end else (first,):
-        periods.refuse_incomplete(Period.containing(schedule.period, named, zone_of(schedule)), now)
-    last = last if has_end else periods.last_complete(schedule, now).start
-    return (period.key for period in periods.periods_between(schedule, first, last))
-
-
-def _range(schedule: Schedule, start: str, end: str, now: datetime) -> tuple[datetime, datetime]:
-    """Return the first and the last moment of a range."""
-    first = moment_of(schedule, start, now, is_end=False)
-    last = moment_of(schedule, end, now, is_end=True) or now
-    if first is None or first < _EARLIEST:
-        raise InvalidInput(f'invalid start "{start}"', remedy="give a date such as 2026-11-01")
-    if first > now:
-        raise InvalidInput(
-            f"the start {due_text(schedule, first)} is in the future",
-            remedy="give a past time; the schedule runs the future ones",
-        )
-    if first > last and start == end:
-        raise InvalidInput(
-            f'the clocks skip "{start}" in {schedule.timezone}',
-            remedy="give a time before or after it",
-        )
-    if first > last:
-        raise InvalidInput(f'the start "{start}" is after the end "{end}"', remedy="swap them")
-    return first, min(last, now + _LONGEST_GAP)
-
-
-def moment_of(schedule: Schedule, text: str, now: datetime, *, is_end: bool) -> datetime | None:
-    """Return the start or the end of a range; None for an empty text."""
-    if named := periods.named_by_calendar(schedule, text):
-        return named.end - _INSTANT if is_end else named.start
-    return moment(text, now, zone=zone_of(schedule), is_end=is_end)
 
 
 def submit(
@@ -407,10 +280,6 @@ def submit(
         requested_at=now,
         resumed_at=now,
     )
-    arguments = [stored.name]
-    times = planned.due or planned.good
-    for option, due in zip(("--from", "--to"), times[:1] + times[-1:], strict=False):
-        arguments += [option, label_of(stored.schedule, due)]
 
     def work() -> tuple[None, Entry]:
         if continued := [earlier.id for earlier in _with_dependents(control, planned.continued)]:
@@ -423,10 +292,20 @@ def submit(
             own = replace(backfill, id=f"{backfill.id}.{number:03}", socket=task, total=len(keys))
             own = replace(own, period=following[0].size, again=False, from_step="")
             store.backfills.add(own, keys)
-        return None, _entry(control, planned.socket, arguments, planned.sentence)
+        return None, _entry(control, planned.socket, _arguments_of(planned), planned.sentence)
 
     store.journal.keep(work)
     return backfill if planned.due else None
+
+
+def _arguments_of(planned: BackfillPlan) -> list[str]:
+    """Return the arguments of the command that requests a plan."""
+    stored = planned.stored
+    if not (times := planned.due or planned.good):
+        return [stored.name]
+
+    first, last = (label_of(stored.schedule, due) for due in (times[0], times[-1]))
+    return [stored.name, "--from", first, "--to", last]
 
 
 def _entry(control: Control, socket: Socket, arguments: Sequence[str], result: str) -> Entry:
@@ -434,11 +313,6 @@ def _entry(control: Control, socket: Socket, arguments: Sequence[str], result: s
     entry = change_log.entry_of(control, "backfill", command, socket.network)
     objects = f"socket/{socket.name}", f"processor/{socket.processor}"
     return replace(entry, objects=objects, result=result)
-
-
-def backfills_of(control: Control, stored: StoredSchedule) -> list[Backfill]:
-    """Return the backfills that the name of a schedule means in `change` and `progress`."""
-    return _with_dependents(control, control.store.backfills.find(stored.fire_name))
 
 
 def _with_dependents(control: Control, own: Sequence[Backfill]) -> list[Backfill]:
@@ -450,7 +324,7 @@ def _with_dependents(control: Control, own: Sequence[Backfill]) -> list[Backfill
 
 
 def progress(control: Control, stored: StoredSchedule) -> list[Progress]:
-    """Return the state of each backfill of a schedule that has not ended."""
+    """Return the state of each backfill of a schedule, and of its dependents, until it ends."""
 
     def status_of(backfill: Backfill) -> str:
         if backfill.paused:
@@ -458,8 +332,11 @@ def progress(control: Control, stored: StoredSchedule) -> list[Progress]:
         is_held = backfill.socket == stored.fire_name and backfill.is_held(stored)
         return "paused with its schedule" if is_held else "running"
 
-    found = backfills_of(control, stored)
-    return [Progress(one, _count_outcomes(control, one), status_of(one)) for one in found]
+    own = control.store.backfills.find(stored.fire_name)
+    return [
+        Progress(backfill, _count_outcomes(control, backfill), status_of(backfill))
+        for backfill in _with_dependents(control, own)
+    ]
 
 
 def _count_outcomes(control: Control, backfill: Backfill) -> Counter[str]:

@@ -13,7 +13,7 @@ from flowctl.model.networks.schedule import PeriodSize
 from flowctl.model.networks.stored_schedules import StoredSchedule
 from flowctl.planning import periods
 from flowctl.planning.schedule import zone_of
-from flowctl.services.calls import backfills, period_inputs, schedules
+from flowctl.services.calls import due_ranges, period_inputs, schedules
 from flowctl.services.calls.period_states import PeriodReader
 from flowctl.services.control import Control
 
@@ -74,7 +74,7 @@ def read_one(control: Control, address: str, text: str) -> PeriodGrid:
     _, stored = schedules.find(control, address)
     now = control.clock.now()
     if stored.schedule.period:
-        backfills.times_in(stored, text, text, now)  # refuses one that has not ended
+        due_ranges.times_in(stored, text, text, now)  # refuses one that has not ended
 
     grid = read(control, address, text, text)
     if not grid.periods:
@@ -87,17 +87,17 @@ def _keys(
     stored: StoredSchedule, start: str, end: str, now: datetime, count: int
 ) -> list[datetime]:
     schedule = stored.schedule
-    last = min(backfills.moment_of(schedule, end, now, is_end=True) or now, now)
+    last = min(due_ranges.moment_of(schedule, end, now, is_end=True) or now, now)
     is_latest = bool(schedule.period) and last >= periods.last_complete(schedule, now).end
     if is_latest:
         last = periods.last_complete(schedule, now).start
     if start:
-        return backfills.times_in(stored, start, "" if is_latest else end, now)
+        return due_ranges.times_in(stored, start, "" if is_latest else end, now)
 
     # A cron expression cannot be followed backwards, so the range grows until it has enough.
     span = timedelta(hours=count) if schedule.period else timedelta(seconds=count)
     while True:
-        keys = backfills.times_in(stored, (last - span).isoformat(), last.isoformat(), now)
+        keys = due_ranges.times_in(stored, (last - span).isoformat(), last.isoformat(), now)
         if len(keys) >= count or span > min(timedelta(days=31 * count), _LONGEST_SEARCH):
             return keys[-count:]
         span *= 4
@@ -132,12 +132,12 @@ def _due_times(
 ) -> list[PeriodState]:
     """Return the states of the due times of a schedule without `period`."""
     name = stored.fire_name
-    found = backfills.records_for(control, stored, times)
+    found = due_ranges.records_for(control, stored, times)
     records = [found.get(time) or period_inputs.missing(name, time, "") for time in times]
     queued = control.store.backfills.unreleased(name)
     return [
         PeriodState(
-            label=backfills.label_of(stored.schedule, time),
+            label=due_ranges.label_of(stored.schedule, time),
             start=time.astimezone(zone_of(stored.schedule)),
             record=record,
             is_queued=record.due_at in queued,

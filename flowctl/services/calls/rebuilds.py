@@ -22,7 +22,7 @@ from flowctl.model.networks.period_graph import PeriodGraph, task_name
 from flowctl.model.networks.periods import Period
 from flowctl.planning import periods
 from flowctl.planning.schedule import zone_of
-from flowctl.services.calls import backfills, period_inputs
+from flowctl.services.calls import backfills, due_ranges, period_inputs
 from flowctl.services.calls.backfills import BackfillPlan
 from flowctl.services.control import Control
 
@@ -145,7 +145,7 @@ def _check_inputs(
         record = records.get(due)
         run_id = record.run_of_step(plan.from_step) if record else ""
         if not (run_id and _has_inputs(control, plan, run_id)):
-            lacking.append(backfills.label_of(plan.stored.schedule, due))
+            lacking.append(due_ranges.label_of(plan.stored.schedule, due))
     if lacking:
         raise Refused(
             f"the inputs of {plan.from_step} are not stored for {first_of(lacking)}",
