@@ -207,3 +207,14 @@ def test_all_clusters_are_listed_and_an_unreachable_one_blocks_no_other(named: H
         await screen.until_shows("mill/first")
 
     named.play(play, size=(140, 30))
+
+
+@pytest.mark.slow
+def test_the_list_of_clusters_names_a_configuration_that_cannot_be_read(named: Home) -> None:
+    async def play(screen: Screen) -> None:
+        named.settings.paths.config.write_text("[contexts")
+        await screen.type(":clusters")
+        await screen.press("enter")
+        await screen.until(lambda: "config.toml" in "".join(screen.content()), "the error")
+
+    named.play(play, size=(200, 30))

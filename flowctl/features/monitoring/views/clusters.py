@@ -9,9 +9,7 @@ from functools import partial
 from flowctl.errors import FlowError
 from flowctl.features.monitoring.text.clusters import Cluster, clusters
 from flowctl.output.render.basics.listing import board
-from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, ThreadPool
-from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.view_history import ViewLocation
 lazy from flowctl.features.monitoring.services import overview
@@ -42,7 +40,7 @@ class Clusters(ListView):
         try:
             known = contexts.list_contexts(cockpit.settings)
         except FlowError as error:
-            self.main_screen.show_message(sentence(error), Tone.BAD)
+            self._deliver(FeedReading(error=error))
             return
         self._locations = {context.name: contexts.place(context) for context in known}
         for name in self._locations:
