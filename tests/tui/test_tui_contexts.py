@@ -215,6 +215,6 @@ def test_the_list_of_clusters_names_a_configuration_that_cannot_be_read(named: H
         named.settings.paths.config.write_text("[contexts")
         await screen.type(":clusters")
         await screen.press("enter")
-        await screen.until(lambda: "config.toml" in "".join(screen.content()), "the error")
+        await screen.until(lambda: "remove the file" in "".join(screen.content()), "the error")
 
     named.play(play, size=(200, 30))
