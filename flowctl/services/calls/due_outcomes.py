@@ -74,14 +74,16 @@ def record_ended(control: Control, records: Sequence[DueRecord]) -> list[DueReco
     return [record for record in ended if all(record.run_id != one.run_id for one in reopened)]
 
 
-def derive(control: Control, records: Sequence[DueRecord]) -> list[DueRecord]:
-    """Return records as `record_ended` would write them, but without new results.
+def derive(
+    control: Control, records: Sequence[DueRecord], *, with_results: bool = False
+) -> list[DueRecord]:
+    """Return records as `record_ended` would write them; new results only on request.
 
     Running ones have their steps so far.
     """
     running = [record for record in records if record.outcome is DueOutcome.RUNNING]
     derived = {
-        record.run_id: _with_details(control, record, with_result=False)
+        record.run_id: _with_details(control, record, with_result=with_results)
         for record in with_outcomes(control, running)
     }
     return [derived.get(record.run_id, record) for record in records]

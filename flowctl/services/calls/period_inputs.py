@@ -24,6 +24,7 @@ from flowctl.model.networks.schedule import Schedule
 from flowctl.planning import periods
 from flowctl.planning.schedule import zone_of
 from flowctl.services.control import Control
+lazy from flowctl.services.calls import due_outcomes
 
 
 class Needs(Struct, frozen=True):
@@ -201,7 +202,7 @@ def with_results(control: Control, socket: Socket, payload: Payload) -> Payload:
         return payload
 
     graph = read_graph(control)
-    needs = read(control, graph, socket.queue, period, results=True)
+    needs = _read_present(control, graph, socket.queue, period, results=True)
     if not needs.are_good:
         raise Refused(
             f"nothing was sent: {socket.name} {period.label} {needs.reason}",
@@ -218,9 +219,20 @@ def used_by_send(control: Control, socket: Socket, period: Period) -> tuple[Upst
     if not (socket.spec.schedule and socket.spec.schedule.after):
         return ()
     graph = read_graph(control)
-    return (
-        read(control, graph, socket.queue, period).runs if socket.queue in graph.schedules else ()
-    )
+    if socket.queue not in graph.schedules:
+        return ()
+    return _read_present(control, graph, socket.queue, period).runs
+
+
+def _read_present(
+    control: Control, graph: PeriodGraph, task: QueueName, period: Period, *, results: bool = False
+) -> Needs:
+    """Return the same as `read`, also for runs whose end the scheduler has not recorded yet."""
+    needs = read(control, graph, task, period, results=results)
+    by_task = [
+        due_outcomes.derive(control, records, with_results=results) for records in needs.by_task
+    ]
+    return Needs(task, by_task, needs.unknown)
 
 
 def _result_of(record: DueRecord, receiver: QueueName) -> bytes:

@@ -7,13 +7,17 @@ from types import SimpleNamespace
 
 import pytest
 from freezegun import freeze_time
+from msgspec.structs import replace
 
 from flowctl import LocalFlow
 from flowctl.errors import InvalidInput, Refused
 from flowctl.features.monitoring.jobs.late_periods import LatePeriodMeter
 from flowctl.features.monitoring.services import why_period
+from flowctl.model.calls.messages import Payload
 from flowctl.model.cluster.alerts import Alert
-from flowctl.services.calls import backfills, rebuilds, schedules
+from flowctl.model.cluster.due_records import DueOutcome
+from flowctl.model.networks.periods import Period
+from flowctl.services.calls import backfills, period_inputs, period_sends, rebuilds, schedules
 from flowctl.services.leader.flow_cache import FlowCache
 from tests.support.nightly import Pipeline, day, once
 
@@ -289,3 +293,18 @@ def test_a_repeat_can_begin_at_a_step_that_the_previous_repeat_has_omitted(night
 
     counts = [night.files.ran(task).total() for task in ("arrived", "clean-a", "publish")]
     assert counts == [1, 2, 4]
+
+
+def test_a_send_gets_a_result_that_the_scheduler_has_not_recorded_yet(night) -> None:
+    night.local.backfill(night.sales.daily, day(0), day(0))
+    [state] = night.local.periods(night.sales.daily, day(0), day(0))
+    socket = night.local._socket(night.forecast.train)
+    sent = [Payload(f'"{day(0)}"'.encode())]
+    recorded = period_sends.with_inputs(night.control, socket, sent)
+
+    night.control.store.due_records.end([replace(state.record, outcome=DueOutcome.RUNNING)])
+
+    assert period_sends.with_inputs(night.control, socket, sent) == recorded != sent
+    period = Period.of_key(state.record.due_at, UTC)
+    [used] = period_inputs.used_by_send(night.control, socket, period)
+    assert used.run_id == state.record.run_id
