@@ -142,6 +142,11 @@ class Site:
         self._start_admin()
         self._public_key = self.sh(ADMIN, _PREPARE_ADMIN)
 
+    @classmethod
+    def for_members(cls) -> Site:
+        """Return hosts that can get new replicated servers, which Debian 12 cannot."""
+        return cls(is_next_release=downloads.codename() == "bookworm")
+
     def address(self, name: str) -> str:
         """Return the IP address of a machine."""
         return f"{self._subnet}.{10 + (ADMIN, *HOSTS).index(name)}"

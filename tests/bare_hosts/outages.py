@@ -2,7 +2,6 @@
 
 import json
 import re
-import shlex
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -14,14 +13,13 @@ from typing import NamedTuple
 from tests.bare_hosts.administrator import Administrator, show, timed
 from tests.bare_hosts.chat import Chat, Line
 from tests.bare_hosts.load import EXECUTORS, Load, Tally
-from tests.bare_hosts.machines import ADMIN
 from tests.bare_hosts.members import await_health
 from tests.support.cluster import until
 
 LONGEST_PAUSE = 60
 """Seconds without a result after the loss of one member."""
 LONGEST_START = 120
-"""Seconds from the last boot, or from `force_boot`, to the result of a new call."""
+"""Seconds from the last boot to the result of a new call."""
 STATUS_LIMIT = 15
 ALERT_LIMIT = 150
 """Seconds from a death, or from the first boot, to an alert; the third scheduler waits for 120."""
@@ -66,8 +64,6 @@ class Outage:
     reports: list[Report] = field(default_factory=list)
     boots: list[float] = field(default_factory=list)
     """The seconds since the death at which hosts were switched on."""
-    forced: float = 0.0
-    """The seconds since the death at which the administrator forced the start of RabbitMQ."""
     resumed: float = 0.0
     """The seconds since the death at which a new call had its result."""
     alert: Line | None = None
@@ -90,8 +86,6 @@ class Outage:
         pause, alert, status = f"{self.pause:.0f} s", "none", "did not show it"
         if self.boots:
             pause += f" (boot at {', '.join(f'{boot:.0f}' for boot in self.boots)} s)"
-        if self.forced:
-            pause = f"{pause[:-1]}, `force_boot` at {self.forced:.0f} s)"
         if self.alert:
             rule = re.findall(_RULES, self.alert.text)[0]
             alert = f"{self.alert.at - self.at:.0f} s, `{rule}`"
@@ -104,7 +98,7 @@ class Outage:
     def check(self) -> None:
         """Check the promises that hold for each outage; the load has checked the results."""
         if self.boots:
-            repaired = max(*self.boots, self.forced)
+            repaired = max(self.boots)
             assert self.resumed - repaired <= LONGEST_START
             assert min(self.monitor_calls) > repaired
         else:
@@ -206,15 +200,6 @@ class Outages:
         line = self.chat.await_line(f"^BEGAN critical {pattern}", since=outage.at)
         show(f"alert after {line.at - outage.at:.0f} s: {line.text}")
         return line
-
-    def force_broker(self, outage: Outage, host: str) -> None:
-        """Wait for the alert that RabbitMQ does not start, and run its command on a host."""
-        alert = self.await_alert(outage, "server-missing .*does not start")
-        (command,) = re.findall(r"sudo sh -c '.*force_boot.*?'", alert.text)
-        assert "Risk" in alert.text
-        assert command in self.report(outage).text
-        outage.forced = outage.seconds()
-        self._site.sh(ADMIN, shlex.join(("ssh", host, command)))
 
     def await_failover(self, outage: Outage, host: str) -> None:
         """Wait until work continues without a member, and the chat names that member."""

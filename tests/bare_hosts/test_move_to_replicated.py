@@ -3,7 +3,10 @@
 import json
 import shlex
 import signal
+from collections.abc import Iterator
 from contextlib import closing
+
+import pytest
 
 from tests.bare_hosts.administrator import Administrator, manual, timed
 from tests.bare_hosts.chat import Chat
@@ -61,8 +64,14 @@ def move_used_cluster(admin: Administrator, load: Load) -> None:
         admin.run("doctor")
 
 
-def test_a_used_cluster_moves_on_the_next_debian() -> None:
-    with closing(Site(is_next_release=True)) as site:
+@pytest.fixture(scope="module")
+def site() -> Iterator[Site]:
+    with closing(Site.for_members()) as made:
+        yield made
+
+
+def test_a_used_cluster_moves() -> None:
+    with closing(Site.for_members()) as site:
         site.start(*HOSTS)
         admin = Administrator(site)
         move_used_cluster(admin, Load(admin))

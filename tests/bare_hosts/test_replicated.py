@@ -1,6 +1,6 @@
 """One command installs replicated servers; under load, each member fails, and one is replaced.
 
-The tests are one story for each release of Debian, with the commands of the manual.
+The tests are one story, with the commands of the manual.
 """
 
 import json
@@ -63,9 +63,9 @@ with socket.create_connection((sys.argv[1], int(sys.argv[2]))) as plain:
 """
 
 
-@pytest.fixture(scope="module", params=["this-debian", "next-debian"])
-def site(request: pytest.FixtureRequest) -> Iterator[Site]:
-    with closing(Site(is_next_release=request.param == "next-debian")) as made:
+@pytest.fixture(scope="module")
+def site() -> Iterator[Site]:
+    with closing(Site.for_members()) as made:
         yield made
 
 
@@ -216,13 +216,10 @@ def test_all_lose_power_and_three_return(site: Site, outages: Outages) -> None:
 
 @pytest.mark.parametrize("role", [PRIMARY, SYNCHRONOUS])
 def test_all_lose_power_and_two_return(site: Site, outages: Outages, role: str) -> None:
-    """RabbitMQ 3 cannot know whether the third node ran longer, so a person must decide there."""
     absent = roles(site, MEMBERS)[role]
     title = f"all lose power, two return without the {role}"
     with outages.of(title, MEMBERS, site.cut_power) as outage:
         outages.boot(outage, *others(absent))
-        if not site.is_next_release:
-            outages.force_broker(outage, others(absent)[0])
         outages.await_failover(outage, absent)
         site.power_on(absent)
 

@@ -50,7 +50,7 @@ THREE = ("h1", "h2", "h3")
 
 def fresh(name: str, **difference: Any) -> ServersFacts:
     facts = ServersFacts(
-        system="debian", version="12", has_systemd=True, hostnames=(name,),
+        system="debian", version="13", has_systemd=True, hostnames=(name,),
         addresses=(f"10.0.0.{name[1]}",),
     )  # fmt: skip
     return replace(facts, **difference)
@@ -182,7 +182,8 @@ def test_a_recovery_takes_three_names_in_a_row_as_servers(
     ("hosts", "message"),
     [
         ((SINGLE, fresh("h2"), fresh("h3")), "not replicated, and only a recovery"),
-        ((fresh("h1", version="13"), fresh("h2"), fresh("h3")), "h1 runs debian 13, h2 runs"),
+        ((fresh("h1", version="12"), fresh("h2"), fresh("h3")), "h1 runs debian 12, h2 runs"),
+        ([fresh(name, version="12") for name in THREE], "cannot run on Debian 12"),
         ((fresh("h1", member_packages=("etcd-server",)),), "the package etcd-server"),
         ((fresh("h1", ports=frozenset({8008})),), "its port 8008"),
         ((member("h1", has_etcd_data=False),), "lost their data of etcd"),
@@ -278,8 +279,13 @@ def test_only_members_of_an_earlier_release_get_new_settings() -> None:
 
 
 def test_members_on_debian_12_are_warned_of_its_patroni() -> None:
-    assert "Patroni of Debian 12" in next(members.system_warnings(fresh("h1")))
-    assert not list(members.system_warnings(fresh("h1", version="13")))
+    assert "run Debian 12" in next(members.system_warnings(member("h1", version="12")))
+    assert not list(members.system_warnings(member("h1")))
+
+
+def test_existing_members_on_debian_12_can_replace_one() -> None:
+    plans = plan(member("h1", version="12"), member("h2", version="12"), fresh("h4", version="12"))
+    assert [name for name, planned in plans.items() if planned.joins] == ["h4"]
 
 
 def test_an_update_of_a_library_restarts_no_server_of_a_member() -> None:

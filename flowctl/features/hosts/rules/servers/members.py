@@ -13,6 +13,8 @@ lazy from flowctl.features.hosts.rules import former_urls
 
 COUNT = 3
 MAJORITY = 2
+# https://github.com/patroni/patroni/issues/2779, fixed in 3.1.0
+_UNSAFE_PATRONI = "its Patroni lets a primary that was frozen take over again, which undoes commits"
 
 
 def check_count(hosts: Sequence[str]) -> None:
@@ -38,7 +40,8 @@ def check_hosts(hosts: Mapping[str, ServersFacts]) -> None:
     """Check that hosts, by name, can be members of the same servers.
 
     Raises:
-        Refused: they differ, belong to different servers, or too few have the data.
+        Refused: they differ, could lose commits, belong to different servers, or too few have the
+            data.
     """
     if len({facts.hostnames for facts in hosts.values()}) < len(hosts):
         raise Refused(
@@ -55,6 +58,13 @@ def check_hosts(hosts: Mapping[str, ServersFacts]) -> None:
         )
 
     complete = {name: facts for name, facts in hosts.items() if facts.is_complete}
+    # Existing servers must still be able to replace a member.
+    if not complete and any(facts.is_debian_12 for facts in hosts.values()):
+        raise Refused(
+            f"new replicated servers cannot run on Debian 12: {_UNSAFE_PATRONI}",
+            remedy="use Debian 13 or Ubuntu 24.04 for the members, or name one host in --servers",
+        )
+
     for name, facts in complete.items():
         for other, other_facts in complete.items():
             if facts.member not in other_facts.members:
@@ -134,12 +144,10 @@ def replacement_warnings(plan: ServersPlan) -> Iterator[str]:
 
 
 def system_warnings(facts: ServersFacts) -> Iterator[str]:
-    """Yield the known faults of the servers on a member, with their remedy."""
+    """Yield the warning for an existing member that could not become one today, with its remedy."""
     if facts.is_debian_12:
-        # https://github.com/patroni/patroni/issues/2738 and 2779, fixed in 3.0.4 and 3.1.0
-        yield "warning: with the Patroni of Debian 12, a new primary can hang after a failover"
-        yield "warning: and a primary that was frozen can take over again, which undoes commits"
-        yield "try: use Debian 13 for members; see docs/reference/servers.md#when-members-fail"
+        yield f"warning: the members run Debian 12, and {_UNSAFE_PATRONI}"
+        yield "try: docs/guides/lost-host.md#upgrade-from-debian-12-to-13"
 
 
 def contact_of(plans: Sequence[ServersPlan]) -> ServersPlan:
