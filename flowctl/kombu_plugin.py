@@ -41,7 +41,7 @@ class _SendingFinder:
 
 
 def _check_sends(amqp_class: Any) -> None:
-    from flowctl.portable.celery import other_brokers
+    from flowctl.portable.celery import hidden_arguments, other_brokers
 
     create = amqp_class._create_task_sender  # noqa: SLF001
 
@@ -54,7 +54,7 @@ def _check_sends(amqp_class: Any) -> None:
 
         if problem := other_brokers.overriding_url(app):
             _raise_in_sender(problem)
-        return other_brokers.checked(create(amqp), refuse)
+        return other_brokers.checked(hidden_arguments.noting_texts(create(amqp)), refuse)
 
     amqp_class._create_task_sender = create_checked  # noqa: SLF001
 

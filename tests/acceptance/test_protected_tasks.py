@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from celery.exceptions import WorkerLostError
+from celery.signals import before_task_publish
 
 from flowctl import CallFailed
 from flowctl.celery.cluster import CLUSTER
@@ -146,6 +147,28 @@ def test_many_small_arguments_of_a_celery_task_stay_hidden(cluster, devices):
     assert result.get(TIMEOUT) == len(keys)
 
     assert cluster.json("show", "call", result.id.replace("-", ""))["input"] == "() {keys}"
+
+
+def test_texts_in_the_headers_of_a_celery_task_hide_its_arguments(cluster, devices):
+    def censor(headers, **_):
+        headers["kwargsrepr"] = "{by a signal}"
+
+    keys = {"pin": "4711-0815"}
+    by_option = devices.count_keys.apply_async(kwargs=keys, headers={"kwargsrepr": "{by option}"})
+    before_task_publish.connect(censor)
+    try:
+        by_signal = devices.count_keys.delay(**keys)
+    finally:
+        before_task_publish.disconnect(censor)
+    plain = devices.count_keys.apply_async(kwargs=keys, headers={"tenant": "a"})
+
+    results = (by_option, by_signal, plain)
+    assert [result.get(TIMEOUT) for result in results] == [1, 1, 1]
+    *hidden, shown = (
+        cluster.json("show", "call", result.id.replace("-", ""))["input"] for result in results
+    )
+    assert hidden == ["() {by option}", "() {by a signal}"]
+    assert "4711-0815" in str(shown)
 
 
 def test_arguments_of_celery_tasks_stay_hidden(cluster, devices):

@@ -249,8 +249,6 @@ def test_a_send_in_a_signal_is_refused_only_if_it_would_be_lost(signal: str, tmp
         ("redis.llen('mail')", "queue lengths in Redis"),
         ("channel.client.lrange('mail', 0, -1)", "queue lengths in Redis"),
         ("self.request.delivery_info['redelivered']", "redelivered"),
-        ("def hide(headers, **_):\n  headers['argsrepr'] = '()'", "argsrepr in headers"),
-        ("login.apply_async(headers={'kwargsrepr': '{}'})", "argsrepr in headers"),
         ("client().llen('mail')", "queue lengths in Redis"),
         ("from celery.app.control import Inspect\nInspect().reserved()", "reserved()"),
         ("workers_inspect = app.control.inspect()\nworkers_inspect.conf()", "conf()"),

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import kombu
 from flowctl.portable.celery import channel
+from flowctl.portable.celery.hidden_arguments import noting_texts
 from flowctl.portable.celery.other_brokers import watched
 from flowctl.portable.celery.publishing import TaskMessage
 
@@ -58,4 +59,4 @@ def install(app: Any, running: Callable[[str], Sender]) -> None:
     app.amqp.Connection = lambda *_, **__: kombu.Connection(transport=transport_class)
     app._pool = app.amqp._producer_pool = None  # noqa: SLF001
     create = app.amqp._create_task_sender  # noqa: SLF001
-    app.amqp._create_task_sender = lambda: watched(create())  # noqa: SLF001
+    app.amqp._create_task_sender = lambda: watched(noting_texts(create()))  # noqa: SLF001

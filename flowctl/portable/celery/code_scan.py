@@ -38,9 +38,7 @@ class _Feature(NamedTuple):
 
 _REDELIVERED = "redelivered"
 """The key of `delivery_info` by which a task may guard against a second run."""
-_REPR_HEADER = "argsrepr in headers"
 _FEATURES = {
-    _REPR_HEADER: _Feature(f"^{_REPR_HEADER}$"),
     "revoke or purge in tasks": _Feature(
         r"(?:\.revoke|\bcontrol\.purge)\(", decorator=r"\b(?:shared_)?task$"
     ),
@@ -232,19 +230,6 @@ def _uses(code: ast.AST) -> Iterator[str]:
             yield f"{_dotted_name(node.func)}({keywords})"
         elif isinstance(node, ast.Constant) and node.value == _REDELIVERED:
             yield _REDELIVERED
-        elif _sets_repr_header(node):
-            yield _REPR_HEADER
-
-
-def _sets_repr_header(node: ast.AST) -> bool:
-    """Return whether code is like `headers["argsrepr"] = ...` or `headers={"argsrepr": ...}`."""
-    if isinstance(node, ast.Subscript) and isinstance(node.ctx, ast.Store):
-        name = _dotted_name(node.value)
-    else:
-        name = (node.arg or "") if isinstance(node, ast.keyword) else ""
-
-    keys = (part.value for part in ast.walk(node) if isinstance(part, ast.Constant))
-    return name.endswith("headers") and any(key in ("argsrepr", "kwargsrepr") for key in keys)
 
 
 def _dotted_name(node: ast.expr) -> str:

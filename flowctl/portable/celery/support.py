@@ -223,10 +223,6 @@ FEATURES = {
         "purge raises RuntimeError, and so does revoke if the agent has an account; "
         "do it in a sender"
     ),
-    "argsrepr in headers": (
-        "records and screens still show the arguments; "
-        "give argsrepr to apply_async, or set hide_input=True on the task"
-    ),
     "event receivers": _EVENTS,
     "redelivered": (
         "it is False when a task runs again after its worker or host has died; "
