@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -14,6 +15,7 @@ import pytest
 
 from flowctl import __version__
 from flowctl.features.hosts.services import host_keys
+from flowctl.services.cluster import fleet
 from tests.servers import sshd
 from tests.servers.ports import free_port
 from tests.servers.rabbitmq import PASSWORD
@@ -230,6 +232,12 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
 
     check_colleague(cluster, server, tmp_path)
     check_developer(cluster, name, tmp_path)
+
+    # No scheduler is left to withdraw the deployment of the stopped agent.
+    with cluster.control() as control:
+        (scheduler,) = [record for record in fleet.schedulers(control) if record.is_running]
+    assert scheduler.pid in processes_of(place)
+    os.kill(scheduler.pid, signal.SIGKILL)
 
     # What somebody else put there stays; of ours nothing does.
     (place / "notes.txt").write_text("mine")

@@ -57,7 +57,7 @@ def forget(control: Control, host: Host, report: Report) -> None:
     control.may_write()
     for agent in fleet.agents(control):
         if agent.name == host.agent_name:
-            _remove_agent(control, agent, report)
+            remove_agent(control, agent, report)
     _delete_accounts(control, host, report)
     addresses.forget(control, host)
     command = f"flowctl host remove {host.name} --force"
@@ -71,7 +71,14 @@ def _delete_accounts(control: Control, host: Host, report: Report) -> None:
         host_accounts.delete(control, host.agent_name, report=report)
 
 
-def _remove_agent(control: Control, agent: Agent, report: Report) -> None:
+def remove_agent(control: Control, agent: Agent, report: Report) -> None:
+    """Delete the agent of a host that has left, with the deployments that it still has.
+
+    A scheduler would withdraw them, but the last one may have left with the host.
+
+    Raises:
+        Refused: the agent still sends heartbeats.
+    """
     if agent.status not in GONE:
         _await_silence(control, agent, report)
         control.store.fleet.mark_agents([agent.name], AgentStatus.LOST, term=None)

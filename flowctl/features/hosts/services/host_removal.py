@@ -18,7 +18,7 @@ from flowctl.model.cluster.backups import automatic_of
 from flowctl.model.states import GONE, Desired
 from flowctl.services.control import Control
 lazy from flowctl.features.hosts.rules import host_install as plans
-lazy from flowctl.features.hosts.services import host_access, host_daemons, host_install
+lazy from flowctl.features.hosts.services import dead_hosts, host_access, host_daemons, host_install
 lazy from flowctl.features.hosts.services.backups import backup_timer
 lazy from flowctl.services import waiting
 lazy from flowctl.services.cluster import fleet, running_calls
@@ -58,10 +58,10 @@ def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) 
 
     reason = ""
     try:
-        if find_agent(control, there.agent):
-            fleet.remove_agent(control, there.agent)
+        if agent := find_agent(control, there.agent):
+            dead_hosts.remove_agent(control, agent, report)
     except Refused as error:
-        reason = f"{error.message}; flowctl agent rm {there.agent} removes it"
+        reason = f"{error.message}; try: {error.remedy}"
 
     return HostOutcome(host.name, "removed", agent=there.agent, message=reason)
 
