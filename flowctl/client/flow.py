@@ -13,7 +13,7 @@ from flowctl.base.config.cluster_use import note_use
 from flowctl.base.config.settings import load
 from flowctl.base.text.environments import in_environment
 from flowctl.client.cut_warnings import warn_if_cut
-from flowctl.client.handles import Handle, recorded_call
+from flowctl.client.handles import Handle, given_call
 from flowctl.client.patterns import Pattern
 from flowctl.client.session import ClientSession
 from flowctl.client.sockets import Processor, Socket
@@ -154,7 +154,7 @@ class Flow:
 
         The call is not looked up, because its record exists only once a worker has received it.
         """
-        return Handle(self._session, recorded_call(call_id))
+        return Handle(self._session, given_call(self._session, call_id))
 
     def webhook_path(self, socket: str) -> str:
         """Return the path at which `flowctl serve` answers a webhook, such as `/hooks/f48d00fd...`.

@@ -3,6 +3,7 @@
 A handle only needs the ID of the call; `Flow.handle` returns one in any process.
 """
 
+import re
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -29,7 +30,6 @@ from flowctl.portable.formats.references import MARK
 from flowctl.portable.tasks import handles
 from flowctl.portable.tasks.handles import DeclaredTask, T_co
 from flowctl.services.calls.replies import PendingCall, to_pending_call
-lazy from flowctl.base.caller_warnings import warn_caller
 lazy from flowctl.client import cut_warnings
 lazy from flowctl.model.calls import approvals as decisions
 lazy from flowctl.model.calls import tags as tag_model
@@ -60,8 +60,8 @@ QUEUED = "queued"
 """The status of a call that no worker has received yet."""
 UNKNOWN = "unknown"
 """The status of an ID that is neither queued nor on record."""
-_SHORTEST_ID = 12
-"""Digits from which the beginning of an ID cannot be guessed; a web route may pass any text."""
+_GUESSABLE = re.compile("[0-9a-f]{1,11}")
+"""A beginning of an ID that anyone can guess; a web route may pass any text."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +100,28 @@ def recorded_call(call_id: str) -> results.RecordedCall:
     if not call_id:
         raise InvalidInput("the call ID is empty")
     return results.RecordedCall(CallId(call_id))
+
+
+def given_call(session: ClientSession, call_id: str) -> results.RecordedCall:
+    """Return the same for an ID that a program gives.
+
+    Raises:
+        InvalidInput: it is so short that it could find the call of another user.
+    """
+    if _GUESSABLE.fullmatch(call_id) and not _is_whole_id(session, call_id):
+        raise InvalidInput(
+            f'"{call_id}" is too short for the ID of a call, since anyone can guess it',
+            remedy="pass the whole ID",
+        )
+    return recorded_call(call_id)
+
+
+def _is_whole_id(session: ClientSession, call_id: str) -> bool:
+    """Return whether a call has exactly this ID; other AMQP clients choose any."""
+    try:
+        return calls.find(session.control, call_id).id == call_id
+    except NotFound, InvalidInput:
+        return False
 
 
 class Handle(handles.Handle[T_co]):
@@ -197,7 +219,6 @@ class Handle(handles.Handle[T_co]):
             summary = run_summaries.without_record(self._session.control, self.id, recipient)
             if not summary.has_ended and self._is_unknown():
                 return run_summaries.unknown(self.id)
-        self._warn_of_prefix(summary.id)
         return summary
 
     async def arun_summary(self) -> RunSummary:
@@ -296,17 +317,8 @@ class Handle(handles.Handle[T_co]):
     def _value(self) -> T_co:
         answer = self._pending.answer
         assert answer is not None
-        self._warn_of_prefix(answer.id)
         calls.refuse_failed(answer)
         return self._load(answer.result or NULL, self._converter)  # type: ignore[no-any-return]
-
-    def _warn_of_prefix(self, whole_id: str) -> None:
-        is_prefix = whole_id != self.id and whole_id.startswith(self.id)
-        if is_prefix and len(self.id) < _SHORTEST_ID:
-            warn_caller(
-                f"a handle has found its call by fewer than {_SHORTEST_ID} digits of the ID, "
-                "which anyone can guess; pass the whole ID"
-            )
 
     def _load(self, stored: Value, converter: Converter | None) -> Any:
         control = self._session.control_if_open
@@ -320,9 +332,7 @@ class Handle(handles.Handle[T_co]):
     def call(self) -> Call:
         """The current record of the call."""
         ended, _ = calls.progress(self._session.control, self._pending.ids)
-        call = ended or calls.find(self._session.control, self.id)
-        self._warn_of_prefix(call.id)
-        return call
+        return ended or calls.find(self._session.control, self.id)
 
     @property
     def status(self) -> str:

@@ -10,7 +10,7 @@ from flowctl.base.clock import within
 from flowctl.base.config.settings import load
 from flowctl.base.forking import Lock
 from flowctl.base.text.environments import apply_command
-from flowctl.client.handles import Handle, handles_of_list, recorded_call
+from flowctl.client.handles import Handle, given_call, handles_of_list, recorded_call
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
 from flowctl.client.values import options_of, payload, payload_of, timeout_seconds
@@ -137,7 +137,8 @@ class ClusterDispatcher(Dispatcher):
 
     def handle(self, task: Task[..., Any], call_id: str) -> Handle[Any]:
         """Return the handle of a call by its ID."""
-        return Handle(self._session(task.app), recorded_call(call_id), None, *converters_of(task))
+        session = self._session(task.app)
+        return Handle(session, given_call(session, call_id), None, *converters_of(task))
 
     def approval_client(self, approval: Approval[Any, Any]) -> ApprovalClient:
         """Return the object that lists and decides the calls of an approval."""

@@ -325,17 +325,17 @@ def test_a_function_is_found_by_module_and_name_and_never_by_one_of_them(shop: F
         shop.function("shop.left", "total")
 
 
-def test_a_short_beginning_of_an_id_causes_a_warning(home: Path) -> None:
+def test_a_short_beginning_of_an_id_is_refused(home: Path) -> None:
     whole_id = "45c4" + "0" * 28
     with Flow() as flow:
         commits = [finished_commit(whole_id), finished_commit("42")]
         flow._session.control.store.traffic.recorder.commit(commits)
         assert flow.handle("42").done
         assert flow.handle(whole_id[:12]).done
-        with pytest.warns(UserWarning, match="anyone can guess"):
-            assert flow.handle("45c4").call.id == whole_id
-        with pytest.warns(UserWarning, match="anyone can guess"):
-            assert flow.handle("45c4").result(0) == flow.handle(whole_id).result(0)
+        # The answer does not show whether a call begins so.
+        for guess in ("4", "45c4", whole_id[:11], "ffff"):
+            with pytest.raises(InvalidInput, match="anyone can guess"):
+                flow.handle(guess)
 
 
 def test_client_works_only_while_open(home: Path) -> None:
@@ -347,9 +347,9 @@ def test_client_works_only_while_open(home: Path) -> None:
     closed.close()
     closed.close()
     with pytest.raises(Refused):
-        closed.handle("c1").result(0)
+        closed.handle("call-1").result(0)
     with closed as again:
-        assert again.handle("c1").status == "unknown"
+        assert again.handle("call-1").status == "unknown"
     with pytest.raises(Misconfigured, match='Flow: state "mysql://x"'):
         Flow(state="mysql://x")
 
