@@ -17,6 +17,8 @@ _SECRET_NAME = re.compile(
 _BACKUP = b'{"dump":'
 _GZIP = 16 + zlib.MAX_WBITS
 _PRIVATE_KEY = re.compile(rb"PRIVATE KEY(?: BLOCK)?-----(?:\s|\\n)+[\w+/]")
+_CONTEXT_URL = re.compile(rb"""\b(?:state|broker)"? ?[=:] ?["'][\w+]+://[^\s:/@]*:[^\s/@]+@""")
+_CONTEXTS = re.compile(rb'(?m)^\[contexts\.|"contexts": ?\{')
 _SHELL_SETTINGS = (".envrc", ".npmrc")
 _SECRET_VALUE = re.compile(rb"(?i)(?:secret|token|password|_key)\w{0,40}=['\"]?[^\s$'\"`]")
 _TEMPLATE = re.compile("example|sample|template|dist$", re.IGNORECASE)
@@ -39,7 +41,7 @@ def is_secret_file(name: str, content: bytes = b"") -> bool:
         return False
     if name in _SHELL_SETTINGS and _SECRET_VALUE.search(content):
         return True
-    if _is_env_file(content) and not _TEMPLATE.search(name):
+    if (_is_env_file(content) or _is_account_file(name, content)) and not _TEMPLATE.search(name):
         return True
     return bool(_SECRET_NAME.fullmatch(name)) or has_private_key(content) or _is_backup(content)
 
@@ -62,6 +64,13 @@ def _is_env_file(content: bytes) -> bool:
         elif line and not line.startswith("#"):
             return False
     return has_secret
+
+
+def _is_account_file(name: str, content: bytes) -> bool:
+    """Return whether a file has contexts with a password, as `flowctl user add` writes them."""
+    if len(content) > MAX_SIZE or name.endswith((".md", ".rst")):
+        return False
+    return bool(_CONTEXTS.search(content) and _CONTEXT_URL.search(content))
 
 
 def _is_backup(content: bytes) -> bool:

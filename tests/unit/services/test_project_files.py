@@ -1,6 +1,7 @@
 """Which files of a project are uploaded."""
 
 import gzip
+import json
 import os
 import sqlite3
 import subprocess
@@ -9,8 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.config.contexts import Context
 from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.networks import snapshots
+from flowctl.services.access import account_files, contexts
 from flowctl.services.sources import project_files
 from flowctl.services.sources.project_files import read_project
 from tests.support.needs import SERVERS, need_program
@@ -110,6 +113,18 @@ def test_links_out_of_the_project_and_secrets_are_reported(tmp_path: Path) -> No
     assert "env file): .env, tls.pem;" in upload.warnings[1]
     assert key.encode() not in upload.blobs.values()
     assert key.encode() in read_project(str(project), ["!tls.pem"]).blobs.values()
+
+
+def test_an_account_file_is_not_uploaded(tmp_path: Path) -> None:
+    context = Context("ana", state="postgresql://ana:s3cret@h1/flowctl", broker="amqps://h1/x")
+    without_password = Context("local", state="postgresql://h1:5432/flowctl")
+    files = {
+        "ana.toml": account_files.to_toml(context, {}),
+        "ana.json": json.dumps({"contexts": {"ana": contexts.values(context)}}, indent=2),
+        "local.toml": account_files.to_toml(without_password, {}),
+        "README.md": account_files.to_toml(context, {}),
+    }
+    assert sorted(uploaded(write(tmp_path, files))) == ["README.md", "local.toml"]
 
 
 def test_a_database_in_the_upload_is_reported(tmp_path: Path) -> None:
