@@ -154,13 +154,11 @@ def install(
             session.settings, carriers, installation, replaces_authority=new_authority
         )
 
-        notes = cluster.warnings()
         if cluster.is_new:
-            misread = servers_option.misreading_warnings(ctx, carriers.name.split(","))
-            notes += [(carriers.name, line) for line in misread]
+            servers_option.refuse_ambiguous(ctx, carriers.name.split(","))
 
         setup = set_up_backups(servers=carriers)
-        _install_cluster(session, installation, cluster, setup, progress, yes=yes, notes=notes)
+        _install_cluster(session, installation, cluster, setup, progress, yes=yes)
     else:
         _install_hosts(ctx, installation, targets, set_up_backups(servers=None), progress, yes=yes)
 
@@ -279,11 +277,11 @@ def _install_cluster(
     progress: HostProgress,
     *,
     yes: bool,
-    notes: Iterable[tuple[str, str]],
 ) -> None:
     """Install the servers, the hosts and their backups, and select their context."""
     facts = ClusterFacts() if cluster.is_new else _read_cluster(session, cluster.find_context())
-    _confirm(session, list(cluster.plan()), installation, backups, facts, yes=yes, notes=notes)
+    plan = list(cluster.plan())
+    _confirm(session, plan, installation, backups, facts, yes=yes, notes=cluster.warnings())
     with progress:
         name = cluster.install_servers()
         cluster_session = Session(replace(session.flags, context=name))

@@ -3,7 +3,7 @@
 Commas always join servers. A space does so only where the further names cannot be meant as hosts.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from itertools import takewhile
 from typing import Any
 
@@ -49,12 +49,18 @@ def split_hosts(ctx: typer.Context, hosts: Sequence[str]) -> tuple[list[str], li
     return others[::-1], following
 
 
-def misreading_warnings(ctx: typer.Context, servers: Sequence[str]) -> Iterator[str]:
-    """Yield a warning if three names in a row have been read as one of `servers` and two hosts."""
+def refuse_ambiguous(ctx: typer.Context, servers: Sequence[str]) -> None:
+    """Refuse three names in a row that have been read as one of `servers` and two hosts.
+
+    Only a recovery could replicate such servers later.
+    """
     in_a_row = [*servers, *ctx.meta.get(_FOLLOWING, [])]
     if len(servers) == 1 and len(in_a_row) == len(set(in_a_row)) == members.COUNT:
-        yield "warning: only this host gets the servers, and they are not replicated"
-        yield f"try: to replicate them, join the names with commas: {_OPTION} {','.join(in_a_row)}"
+        raise InvalidInput(
+            f"{_OPTION} {' '.join(in_a_row)} can mean servers on one host or on three",
+            remedy=f"for three, write {_OPTION} {','.join(in_a_row)}; "
+            f"for one, name the other hosts before {_OPTION}",
+        )
 
 
 def read_names(values: Sequence[str]) -> list[str]:

@@ -126,7 +126,7 @@ def test_names_after_servers_are_servers_if_they_repeat_hosts(
 
 
 @pytest.mark.parametrize(
-    ("line", "is_warned"),
+    ("line", "is_refused"),
     [
         ("--servers h1 h2 h3", True),
         ("h4 --servers h1 h2 h3", True),
@@ -135,13 +135,14 @@ def test_names_after_servers_are_servers_if_they_repeat_hosts(
         ("--servers h1 h1 h2", False),
     ],
 )
-def test_three_names_that_give_servers_on_one_host_get_a_warning(
-    line: str, is_warned: bool, monkeypatch: pytest.MonkeyPatch
+def test_three_names_that_would_give_servers_on_one_host_are_refused(
+    line: str, is_refused: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, servers = installed_by(line, monkeypatch)
     ctx, _, _ = parse(f"install {line}")
-    warning = " ".join(servers_option.misreading_warnings(ctx, servers.split()))
-    assert warning.endswith("--servers h1,h2,h3") if is_warned else not warning
+    refusal = pytest.raises(InvalidInput, match="on one host or on three")
+    with refusal if is_refused else nullcontext():
+        servers_option.refuse_ambiguous(ctx, servers.split())
 
 
 @pytest.mark.parametrize(
