@@ -242,10 +242,18 @@ def test_installed_servers_get_backups_only_with_their_keys(
     assert missing_warnings(control.settings)[-1][1] == "try: flowctl host install @all"
 
 
+def test_a_bucket_is_refused_without_credentials_that_tasks_lack(control: Control) -> None:
+    with pytest.raises(Refused, match="its tasks could read the backups"):
+        backup_setup(control.settings, BUCKET).plan(None, ["h3"])
+    assert backup_setup(control.settings, BUCKET, bucket_credentials="id:secret").plan(None, ["h3"])
+
+    present = replace(ON_H3, bucket=BUCKET.bucket)
+    assert backup_setup(control.settings, BUCKET).plan(present, ["h3"]) == []
+
+
 @pytest.mark.parametrize(
     ("requested", "present", "options", "expected"),
     [
-        (BUCKET, None, {}, ["h3"]),
         (BUCKET, None, {"bucket_credentials": "id:secret"}, []),
         (None, replace(ON_H3, bucket=BUCKET.bucket), {}, []),
         (None, replace(ON_H3, host="removed", bucket=BUCKET.bucket), {}, ["h3"]),

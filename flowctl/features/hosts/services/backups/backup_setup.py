@@ -78,6 +78,13 @@ class BackupSetup:
         before = automatic_backups.location_in(present)
         if place is None or place == before:
             return []
+        if place.bucket and self._requested and not self._bucket_credentials:
+            raise Refused(
+                f"{place.host} would write {place.bucket} with its cloud role, "
+                "so its tasks could read the backups",
+                remedy=_bucket_remedy(),
+            )
+
         changes = list(automatic_backups.describe(place, before))
         if place.host and self._servers is None:
             changes.append((HERE, f"keep a copy of {self._settings.secret_keys} elsewhere"))
@@ -138,13 +145,12 @@ class BackupSetup:
     def _readable_by_tasks(
         self, place: BackupLocation | None, present: BackupRecord | None
     ) -> Iterator[tuple[str, str]]:
-        """Yield a warning for each way in which tasks can get at backups."""
+        """Yield a warning if the backups leave the only host with the bucket's credentials."""
         # A host keeps the credentials of its bucket only while the place stays.
         is_new = place != automatic_backups.location_in(present)
         if place and place.bucket and is_new and not self._bucket_credentials:
             yield place.host, "warning: its role writes the bucket, so tasks can read the backups"
-            variables = " and ".join(bucket_clients.VARIABLES)
-            yield place.host, f"try: set lasting {variables}, and use --backups s3://BUCKET"
+            yield place.host, f"try: {_bucket_remedy()}"
 
     def _choose(self, present: BackupRecord | None, listed: Sequence[str]) -> BackupLocation | None:
         if self._servers is None and present and present.key_id and self._requested != OFF:
@@ -320,3 +326,7 @@ def _make_backup(control: Control, shell: Shell) -> None:
     record = automatic_of(control.store.backups.records())
     cause = record.failure if record and record.failure else "the service failed"
     raise Unavailable(cause, remedy=f"journalctl -u {backup_timer.SERVICE} on the host")
+
+
+def _bucket_remedy() -> str:
+    return f"set lasting {' and '.join(bucket_clients.VARIABLES)}, and use --backups s3://BUCKET"
