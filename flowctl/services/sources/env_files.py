@@ -482,7 +482,7 @@ def parse(
     if unset:
         noun = "lines" if len(unset) > 1 else "line"
         location = f"{source}, {noun} {first_of(unset)}"
-        warn(f"{location}: a variable is not set, and is left out; set it, or write ${{NAME:-}}")
+        warn(f"{location}: a variable is not set; set it, or write ${{NAME:-}}")
 
     return {name: value for name, value in values.items() if not name.startswith("FLOWCTL_")}
 
