@@ -29,6 +29,8 @@ TABS = ("overview", "graph", "tasks", "runs", "errors", "queues", "hosts", "logs
 """The views that the header names. The key of each is its number, from 1."""
 COMMON = ("calls", "monitor", "events", "networks")
 """The views with which the menu begins."""
+KEY_WIDTH = 19
+"""Cells of the help before the descriptions."""
 _ORDER = (
     "Views",
     "Inspect",
@@ -66,14 +68,18 @@ def help_lines(
                 tone = Tone.WARN if action.danger >= Danger.MODERATE else Tone.PLAIN
                 under = Tone.DIM if refused else Tone.KEY
                 description = (action.description(words), Tone.DIM if refused else tone)
-                lines.append(line((f"  {shown:<16} ", under), description))
+                lines.append(line((_key_column(shown), under), description))
         lines.append(line(""))
         if group is Group.VIEWS:
             meanings = (*view.signs, RELEASE_SIGN)
-            signs = (line(f"  {sign:<16} ", worded(meaning, words)) for sign, meaning in meanings)
+            signs = (line(_key_column(sign), worded(meaning, words)) for sign, meaning in meanings)
             lines += [line(("Symbols", Tone.HEAD)), *signs, line("")]
     lines += [line(text) for text in _FOOT]
     return lines
+
+
+def _key_column(key: str) -> str:
+    return f"  {key} ".ljust(KEY_WIDTH)
 
 
 def _position(word: str) -> int:
@@ -156,14 +162,16 @@ def no_use(
 
 
 _FOOT = (
-    "A key that changes something has one verb in all views. Rarer changes are",
-    "commands, such as :purge, that act on the selection; ; lists all actions.",
-    "l shows logs; with `flowctl ui --keymap vim` it moves right, and L shows logs.",
+    "A key that changes something has one verb in all views. Rarer changes",
+    "are commands, such as :purge, that act on the selection.",
+    "; lists all actions.",
+    "l shows logs; with `flowctl ui --keymap vim` it moves right, and",
+    "L shows logs.",
     'Filter: text (regex)  !not  ~fuzzy  key=value  ready>1k  "two words"',
-    "Mouse: click titles to sort, double-click to open, right-click for all actions",
-    "of an object, Shift+drag to select text.",
-    "Configuration: keymap.toml (keys), views.toml (columns), plugins.toml (own",
-    "actions). :keymap shows their folder, :reload reads them again.",
+    "Mouse: click titles to sort, double-click to open, right-click for all",
+    "actions of an object, Shift+drag to select text.",
+    "Configuration: keymap.toml (keys), views.toml (columns), plugins.toml",
+    "(own actions). :keymap shows their folder, :reload reads them again.",
 )
 
 Option = tuple[Line, Callable[[], None]]

@@ -12,7 +12,7 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.clipboard import for_terminal, hand_over, keep, native
-from flowctl.tui.commands.helping import help_lines
+from flowctl.tui.commands.helping import KEY_WIDTH, help_lines
 from flowctl.tui.core import messages
 from flowctl.tui.core.background_reads import FeedReading
 from flowctl.tui.core.screen_protocols import NavigationScreen
@@ -238,7 +238,7 @@ class Navigation:
         )
         foot = "j k PgDn G scroll   / search   Esc close"
         title = f"Keys in {view_name(screen.view.view_name, screen.words)}"
-        screen.open_panel(TextSheet(title, lines, foot))
+        screen.open_panel(TextSheet(title, lines, foot, indent=KEY_WIDTH))
 
     def do_messages(self) -> None:
         """Show all messages, the newest last."""

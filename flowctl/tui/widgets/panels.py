@@ -253,18 +253,25 @@ class TextSheet(Panel):
         foot: str = "/ search   Esc close",
         *,
         end: bool = False,
+        indent: int = 0,
     ) -> None:
+        """A line that begins with a space continues in the column `indent`."""
         super().__init__()
         self.title = title
         self.foot = foot
         self._lines = lines
+        self._indent = indent
         self.top = _FAR if end else 0
         self.search: InputText | None = None
         """The search text; None if there is no search."""
 
     def content(self, width: int) -> Sequence[Line]:
         """Return the matching lines, wrapped to the width."""
-        return [piece for row in self._matching_lines() for piece in wrap_words(row, width)]
+        return [
+            piece
+            for row in self._matching_lines()
+            for piece in wrap_words(row, width, self._indent if row.text.startswith(" ") else 0)
+        ]
 
     def _matching_lines(self) -> Sequence[Line]:
         if self.search is None:

@@ -68,8 +68,8 @@ def cut_off(whole: Line, width: int) -> Line:
     return join_cells([*cells[: seam(cells, width - 1)], ("…", Tone.DIM)], whole.over)
 
 
-def wrap_words(whole: Line, width: int) -> list[Line]:
-    """Return a line wrapped to `width` cells, at spaces if possible.
+def wrap_words(whole: Line, width: int, indent: int = 0) -> list[Line]:
+    """Return a line wrapped to `width` cells, at spaces if possible; `indent` is for further rows.
 
     >>> [piece.text for piece in wrap_words(line("one two three"), 8)]
     ['one two ', 'three']
@@ -77,7 +77,11 @@ def wrap_words(whole: Line, width: int) -> list[Line]:
     ['abcd', 'ef']
     >>> [piece.text for piece in wrap_words(line("ab"), 0)]
     ['a', 'b']
+    >>> [piece.text for piece in wrap_words(line("k one two"), 8, indent=2)]
+    ['k one ', '  two']
     """
+    # Each row must take more cells than the margin adds.
+    margin = line(" " * indent if indent < width // 2 else "").cells()
     rows = []
     cells = whole.cells()
     width = max(1, width)
@@ -85,7 +89,7 @@ def wrap_words(whole: Line, width: int) -> list[Line]:
         edge = seam(cells, width)
         space = next((n for n in range(edge, width // 2, -1) if cells[n - 1][0] == " "), edge)
         rows.append(join_cells(cells[:space], whole.over))
-        cells = cells[space:]
+        cells = [*margin, *cells[space:]]
     return [*rows, join_cells(cells, whole.over)]
 
 
