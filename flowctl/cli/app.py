@@ -13,6 +13,7 @@ from flowctl.base.config.settings import CLIENT_CONTEXT
 from flowctl.base.system import ssh_calls
 from flowctl.base.system.terminal import is_closed_pipe
 from flowctl.cli.command_list import COMMANDS, DAILY
+from flowctl.cli.frame.effects import Purpose
 from flowctl.cli.frame.flags import Color, Flags, OutputFormat, hoist
 from flowctl.cli.frame.interrupts import reliable_interrupts
 from flowctl.cli.frame.lazy import LazyGroup
@@ -56,6 +57,7 @@ Network = Annotated[
         metavar="APP",
         help="App or network to use (default: that of the context).",
     ),
+    Purpose.NARROWS,
 ]
 Context = Annotated[
     str,
@@ -64,6 +66,7 @@ Context = Annotated[
         help="Cluster to use (see `flowctl context ls`).",
         autocompletion=_contexts,
     ),
+    Purpose.NARROWS,
 ]
 Environment = Annotated[
     str,
@@ -73,6 +76,7 @@ Environment = Annotated[
         help="Use the copies of apps in this environment, such as staging "
         "(default: FLOWCTL_ENVIRONMENT, or production).",
     ),
+    Purpose.SELECTS,
 ]
 Confirm = Annotated[
     str,
@@ -87,7 +91,9 @@ Sort = Annotated[
     str, typer.Option("--sort", help="Sort by this column; -COLUMN for descending order.")
 ]
 Filter = Annotated[
-    str, typer.Option("--filter", help='Show only matching rows, such as "error !lost ready>2".')
+    str,
+    typer.Option("--filter", help='Show only matching rows, such as "error !lost ready>2".'),
+    Purpose.NARROWS,
 ]
 
 

@@ -2,7 +2,7 @@
 
 `python -m tests.options [REGEX]` takes some minutes; the expression selects lines. It also adds to each
 line the other options of its command, and prints those that make no difference. Review these: one may
-be implied by the line, or select all of the sample; any other belongs into `cli/frame/effects.py`.
+be implied by the line, or select all of the sample; any other needs a mark such as `UnusedWith`.
 """
 
 import re

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from flowctl.cli.commands.recipe import warn
 from flowctl.cli.frame.completion import complete_agent, complete_processor, complete_socket
+from flowctl.cli.frame.effects import Changes, Names, Purpose, UnusedWith, UnusedWithout, argument
 from flowctl.cli.frame.kinds import KindGroup
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.options import (
@@ -62,10 +63,15 @@ lazy from flowctl.services.networks import sockets as socket_records
 app = command_app(cls=KindGroup)
 
 Type = Annotated[
-    ProcessorType, typer.Option("--type", help="See `flowctl explain processors.type`.")
+    ProcessorType,
+    typer.Option("--type", help="See `flowctl explain processors.type`."),
+    Purpose.NARROWS,
 ]
 Folder = Annotated[
-    str, typer.Option("--path", help="Folder that contains the module (default: the current one).")
+    str,
+    typer.Option("--path", help="Folder that contains the module (default: the current one)."),
+    UnusedWith("--code"),
+    UnusedWithout("--module", "--git", "--command"),
 ]
 Repository = Annotated[
     str, typer.Option("-g", "--git", help="URL of the git repository that contains the module.")
@@ -80,11 +86,13 @@ Program = Annotated[
 First = Annotated[
     list[str] | None,
     typer.Option("--socket", help="Socket to add, as NAME or NAME=TASK (repeatable)."),
+    Purpose.NARROWS,
 ]
 
 
 @app.command(
-    name="processor",
+    "processor",
+    Changes.NEW,
     epilog=(
         "flowctl add processor price --module shop.price --socket total\n"
         "flowctl add processor parse --git https://git.example.org/shop.git --module shop.parse"
@@ -99,12 +107,14 @@ First = Annotated[
 )
 def processor(
     ctx: typer.Context,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the new processor.")],
-    module: Module = "",
+    name: Annotated[str, argument(Names.OBJECT, "NAME", "Name of the new processor.")],
+    module: Annotated[Module, UnusedWith("--command")] = "",
     path: Folder = "",
     git: Repository = "",
     ref: Annotated[
-        str, typer.Option("--ref", help="Branch, tag or commit of the repository.")
+        str,
+        typer.Option("--ref", help="Branch, tag or commit of the repository."),
+        UnusedWithout("--git"),
     ] = "",
     code: CodeFile = "",
     command: Program = "",
@@ -173,7 +183,8 @@ def _socket(text: str) -> SocketSpec:
 
 
 @app.command(
-    name="socket",
+    "socket",
+    Changes.NEW,
     epilog=(
         "flowctl add socket price.total --task compute_total\n"
         "flowctl add socket price.refresh --interval 5m"
@@ -187,11 +198,7 @@ def socket(
     ctx: typer.Context,
     name: Annotated[
         str,
-        typer.Argument(
-            metavar="PROCESSOR.SOCKET",
-            help="Name of the new socket.",
-            autocompletion=complete_processor,
-        ),
+        argument(Names.OBJECT, "PROCESSOR.SOCKET", "Name of the new socket.", complete_processor),
     ],
     cron: Cron = "",
     interval: Interval = "",
@@ -220,7 +227,8 @@ def socket(
 
 
 @app.command(
-    name="plug",
+    "plug",
+    Changes.NEW,
     epilog=(
         "flowctl add plug parse.order price.total\n"
         "flowctl add plug price.total report.failure --on-error"
@@ -229,15 +237,9 @@ def socket(
 @field_options(PlugSpec, "on_error on_reject on_request route gather on_failure name allow_cycle")
 def plug(
     ctx: typer.Context,
-    source: Annotated[
-        str,
-        typer.Argument(metavar="SOURCE", help="Socket that sends.", autocompletion=complete_socket),
-    ],
+    source: Annotated[str, argument(Names.OBJECT, "SOURCE", "Socket that sends.", complete_socket)],
     target: Annotated[
-        str,
-        typer.Argument(
-            metavar="TARGET", help="Socket that receives.", autocompletion=complete_socket
-        ),
+        str, argument(Names.DESTINATION, "TARGET", "Socket that receives.", complete_socket)
     ],
     on_error: Annotated[
         bool, typer.Option("--on-error", help="Forward failures instead of results.")
@@ -270,14 +272,13 @@ def _end_of_plug(control: Control, network: str, name: str) -> SocketReference:
     return task.name if task.network == network else task.address
 
 
-@app.command(name="deployment", epilog="flowctl add deployment price --agent host1 --concurrency 2")
+@app.command(
+    "deployment", Changes.NEW, epilog="flowctl add deployment price --agent host1 --concurrency 2"
+)
 def deployment(
     ctx: typer.Context,
     name: Annotated[
-        str,
-        typer.Argument(
-            metavar="PROCESSOR", help="Processor to pin.", autocompletion=complete_processor
-        ),
+        str, argument(Names.OBJECT, "PROCESSOR", "Processor to pin.", complete_processor)
     ],
     agent: Annotated[
         str, typer.Option("--agent", help="Agent to run on.", autocompletion=complete_agent)
@@ -313,10 +314,10 @@ def deployment(
             print_message(session.flags, f"not running yet: {fleet.describe_effect(host)}")
 
 
-@app.command(name="network", epilog="flowctl add network shop")
+@app.command("network", Changes.NEW, epilog="flowctl add network shop")
 def network(
     ctx: typer.Context,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the new network.")],
+    name: Annotated[str, argument(Names.NETWORK, "NAME", "Name of the new network.")],
 ) -> None:
     """Add an empty network."""
     session = session_of(ctx)

@@ -8,6 +8,7 @@ import typer
 
 from flowctl.cli.frame.batch import existing_names, for_each
 from flowctl.cli.frame.completion import complete_agent
+from flowctl.cli.frame.effects import Changes, Names, Scope, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, warn_ignored
 from flowctl.cli.frame.parameters import Interrupt, Timeout, Yes
@@ -20,20 +21,21 @@ from flowctl.services.control import Control
 lazy from flowctl.services import operations, waiting
 lazy from flowctl.services.cluster import drains, fleet, running_calls
 
-app = command_app(group=True)
+app = command_app(group=True, scope=Scope.CLUSTER)
 
-Names = Annotated[
-    list[str],
-    typer.Argument(metavar="AGENT...", help="Names of agents.", autocompletion=complete_agent),
+AgentNames = Annotated[
+    list[str], argument(Names.VALUE, "AGENT...", "Names of agents.", complete_agent)
 ]
 
 
 @app.command(
-    name="drain", epilog="flowctl agent drain host1\nflowctl agent drain host1 --move --wait"
+    "drain",
+    Changes.SELECTED,
+    epilog="flowctl agent drain host1\nflowctl agent drain host1 --move --wait",
 )
 def drain(
     ctx: typer.Context,
-    names: Names,
+    names: AgentNames,
     move: Annotated[
         bool, typer.Option("--move", help="Also move their work to other agents.")
     ] = False,
@@ -79,14 +81,14 @@ def _await(
         for_each(names, await_agent)
 
 
-@app.command(name="resume", epilog="flowctl agent resume host1")
-def resume(ctx: typer.Context, names: Names) -> None:
+@app.command("resume", Changes.SELECTED, epilog="flowctl agent resume host1")
+def resume(ctx: typer.Context, names: AgentNames) -> None:
     """Resume drained agents; the scheduler moves work back to them."""
     request_agents(ctx, names, "resume")
 
 
-@app.command(name="stop", epilog="flowctl agent stop host1")
-def stop(ctx: typer.Context, names: Names, force: Interrupt = False) -> None:
+@app.command("stop", Changes.SELECTED, epilog="flowctl agent stop host1")
+def stop(ctx: typer.Context, names: AgentNames, force: Interrupt = False) -> None:
     """Stop agents and their workers; the scheduler moves their work to other agents.
 
     Running calls finish first, however long they take.
@@ -94,10 +96,10 @@ def stop(ctx: typer.Context, names: Names, force: Interrupt = False) -> None:
     request_agents(ctx, names, "stop", force=force)
 
 
-@app.command(name="rm", epilog="flowctl agent rm host1")
+@app.command("rm", Changes.SELECTED, epilog="flowctl agent rm host1")
 def rm(
     ctx: typer.Context,
-    names: Names,
+    names: AgentNames,
     yes: Yes = False,
     force: Annotated[
         bool, typer.Option("--force", help="Remove it even if it still has deployments.")

@@ -9,6 +9,7 @@ import typer
 from flowctl.base.text.formatting import plural
 from flowctl.cli.frame.batch import collected, for_each
 from flowctl.cli.frame.completion import complete_approval
+from flowctl.cli.frame.effects import Changes, Names, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Tagged, Yes
@@ -27,10 +28,11 @@ _NO_SCHEDULER = "warning: no active scheduler: decided calls continue when one r
 
 Calls = Annotated[
     list[str] | None,
-    typer.Argument(
-        metavar="[CALL]...",
-        help="IDs from `flowctl ls approvals`, or those of their runs.",
-        autocompletion=complete_approval,
+    argument(
+        Names.CALL,
+        "[CALL]...",
+        "IDs from `flowctl ls approvals`, or those of their runs.",
+        complete_approval,
     ),
 ]
 Comment = Annotated[str, typer.Option("-m", "--comment", help="Reason, for the history.")]
@@ -39,7 +41,9 @@ Whole = Annotated[
 ]
 
 
-@approve_app.command(name="approve", epilog='flowctl approve 3f9a1c -m "within budget"')
+@approve_app.command(
+    "approve", Changes.SELECTED, epilog='flowctl approve 3f9a1c -m "within budget"'
+)
 def approve(
     ctx: typer.Context,
     names: Calls = None,
@@ -52,7 +56,7 @@ def approve(
     _decide(ctx, names or [], tag or [], Verdict.APPROVED, comment, whole=whole, yes=yes)
 
 
-@reject_app.command(name="reject", epilog='flowctl reject 3f9a1c -m "no receipt"')
+@reject_app.command("reject", Changes.SELECTED, epilog='flowctl reject 3f9a1c -m "no receipt"')
 def reject(
     ctx: typer.Context,
     names: Calls = None,

@@ -16,6 +16,7 @@ from flowctl.base import exit_codes
 from flowctl.base.system.progress_lines import ProgressLines
 from flowctl.cli.frame import piping, timing
 from flowctl.cli.frame.completion import complete_call
+from flowctl.cli.frame.effects import Changes, Names, Purpose, argument
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
@@ -53,14 +54,15 @@ send_app = command_app()
 result_app = command_app()
 
 Data = Annotated[
-    str | None,
-    typer.Argument(metavar="[DATA|-]", help="Input as JSON; - reads stdin (default: null)."),
+    str | None, argument(Names.VALUE, "[DATA|-]", "Input as JSON; - reads stdin (default: null).")
 ]
 Text = Annotated[bool, typer.Option("--text", help="Treat the input as text instead of JSON.")]
 Bytes = Annotated[bool, typer.Option("--bytes", help="Send the input as unmodified bytes.")]
 Arguments = Annotated[
     list[str] | None,
     typer.Option("--arg", metavar="NAME=JSON", help="Value of one argument (repeatable)."),
+    Purpose.SELECTS,
+    Purpose.KEYED,
 ]
 Each = Annotated[bool, typer.Option("--each", help="Make one call per line of the input.")]
 Key = Annotated[
@@ -90,6 +92,7 @@ SentTags = Annotated[
     typer.Option(
         "--tag", metavar="NAME=VALUE", help="Tag of the run, for `flowctl find` (repeatable)."
     ),
+    Purpose.NARROWS,
 ]
 Expires = Annotated[
     str | None,
@@ -98,7 +101,8 @@ Expires = Annotated[
 
 
 @call_app.command(
-    name="call",
+    "call",
+    Changes.NEW,
     epilog=(
         "flowctl call price '{\"id\": 7}'\nflowctl call 'parse.order | price.total' --timeout 30s"
     ),
@@ -339,8 +343,9 @@ def _print_answer(session: Session, control: Control, answer: Answer) -> None:
 
 
 @send_app.command(
-    name="send",
-    epilog=("flowctl send price '{\"id\": 7}'\nflowctl send price - --each --priority low"),
+    "send",
+    Changes.NEW,
+    epilog="flowctl send price '{\"id\": 7}'\nflowctl send price - --each --priority low",
 )
 def send(
     ctx: typer.Context,
@@ -416,14 +421,11 @@ def _show_ids(session: Session, sent: Sequence[tuple[str, Socket]]) -> None:
     show_items("sent", items, session.flags)
 
 
-@result_app.command(name="result", epilog="flowctl result 3f9a1c --wait")
+@result_app.command("result", Changes.NOTHING, epilog="flowctl result 3f9a1c --wait")
 def result(
     ctx: typer.Context,
     name: Annotated[
-        str,
-        typer.Argument(
-            metavar="CALL", help="Call ID; - reads IDs from stdin.", autocompletion=complete_call
-        ),
+        str, argument(Names.CALL, "CALL", "Call ID; - reads IDs from stdin.", complete_call)
     ],
     wait: Annotated[bool, typer.Option("--wait", help="Wait until the call has ended.")] = False,
     timeout: Timeout = "",

@@ -13,6 +13,7 @@ import typer
 from flowctl.base.text.formatting import plural, printable
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_call
+from flowctl.cli.frame.effects import Changes, Names, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Tagged, Yes
@@ -34,14 +35,14 @@ app = command_app()
 
 
 @app.command(
-    name="cancel",
-    epilog=("flowctl cancel 3f9a1c --run\nflowctl cancel --tag order=4711"),
+    "cancel",
+    Changes.SELECTED,
+    epilog="flowctl cancel 3f9a1c --run\nflowctl cancel --tag order=4711",
 )
 def cancel(
     ctx: typer.Context,
     names: Annotated[
-        list[str] | None,
-        typer.Argument(metavar="[CALL]...", help="Call IDs.", autocompletion=complete_call),
+        list[str] | None, argument(Names.CALL, "[CALL]...", "Call IDs.", complete_call)
     ] = None,
     whole: Annotated[
         bool,

@@ -20,6 +20,7 @@ from flowctl.base.config.paths import Paths
 from flowctl.base.system import platforms
 from flowctl.base.system.polling import poll
 from flowctl.base.text.formatting import plural
+from flowctl.cli.frame.effects import Changes, Prints, Scope
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_object
@@ -38,7 +39,9 @@ up_app = command_app()
 down_app = command_app()
 
 
-@up_app.command(name="up", epilog=("flowctl up\nflowctl up -d --agents 2"))
+@up_app.command(
+    "up", Changes.NEW, scope=Scope.ANYWHERE, epilog="flowctl up\nflowctl up -d --agents 2"
+)
 def up(
     ctx: typer.Context,
     detach: Annotated[
@@ -230,7 +233,7 @@ def _stop(session: Session, members: list[local_daemons.Member]) -> None:
         print_message(session.flags, f"{member.program} {member.name} did not stop and was killed")
 
 
-@down_app.command(name="down", epilog="flowctl down")
+@down_app.command("down", Changes.ALL, Prints.TEXT, Scope.CLUSTER, epilog="flowctl down")
 def down(ctx: typer.Context, force: Interrupt = False) -> None:
     """Stop the daemons started by `flowctl up`; apps, queues and results are kept.
 

@@ -10,6 +10,7 @@ import flowctl
 from flowctl.base.config.adaptor_urls import redact_url
 from flowctl.base.config.settings import DEFAULTS, redact
 from flowctl.base.text.environments import PRODUCTION
+from flowctl.cli.frame.effects import Changes, Prints, Scope
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, is_for_programs, show_object, show_table
 from flowctl.cli.frame.session import Session, session_of
@@ -20,7 +21,7 @@ info_app = command_app()
 version_app = command_app()
 
 
-@app.command(name="view", epilog="flowctl config view")
+@app.command("view", Changes.NOTHING, Prints.LISTING, epilog="flowctl config view")
 def view(ctx: typer.Context) -> None:
     """Show all settings and paths with their values and sources."""
     session = session_of(ctx)
@@ -34,7 +35,7 @@ def view(ctx: typer.Context) -> None:
     show_table(values_table("settings", "setting value from", rows), session.flags)
 
 
-@app.command(name="path", epilog="flowctl config path")
+@app.command("path", Changes.NOTHING, scope=Scope.CLUSTER, epilog="flowctl config path")
 def path(ctx: typer.Context) -> None:
     """Print the path of the configuration file."""
     session = session_of(ctx)
@@ -55,7 +56,7 @@ def _value(session: Session, name: str) -> str:
     return redact(str(value)) if name in ("state", "broker") else str(value)
 
 
-@info_app.command(name="info", epilog="flowctl info")
+@info_app.command("info", Changes.NOTHING, Prints.LISTING, epilog="flowctl info")
 def info(ctx: typer.Context) -> None:
     """Show the paths and addresses in use."""
     session = session_of(ctx)
@@ -76,7 +77,7 @@ def _paths(paths: Any) -> dict[str, Any]:
     return {field.name: getattr(paths, field.name) for field in dataclasses.fields(paths)}
 
 
-@version_app.command(name="version", epilog="flowctl version")
+@version_app.command("version", Changes.NOTHING, scope=Scope.CLUSTER, epilog="flowctl version")
 def version(ctx: typer.Context) -> None:
     """Print the version."""
     session = session_of(ctx)

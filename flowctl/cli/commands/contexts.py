@@ -10,6 +10,7 @@ from flowctl.base.config.contexts import DEFAULT, Context
 from flowctl.base.config.paths import expand
 from flowctl.base.config.settings import load, redact
 from flowctl.cli.frame.completion import complete_context
+from flowctl.cli.frame.effects import Changes, Names, Prints, Scope, argument
 from flowctl.cli.frame.handled_options import note_handled
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_sheet, show_table
@@ -21,13 +22,10 @@ lazy from flowctl.services.access import account_files, contexts
 
 app = command_app(group=True)
 
-Name = Annotated[
-    str,
-    typer.Argument(metavar="NAME", help="Name of the context.", autocompletion=complete_context),
-]
+Name = Annotated[str, argument(Names.VALUE, "NAME", "Name of the context.", complete_context)]
 
 
-@app.command(name="ls", epilog="flowctl context ls")
+@app.command("ls", Changes.NOTHING, Prints.LISTING, Scope.CLUSTER, epilog="flowctl context ls")
 def ls(ctx: typer.Context) -> None:
     """List the contexts; a star marks the current one."""
     session = session_of(ctx)
@@ -66,15 +64,16 @@ def ls(ctx: typer.Context) -> None:
     show_table(table, session.flags)
 
 
-@app.command(name="show", epilog="flowctl context show prod")
+@app.command("show", Changes.NOTHING, scope=Scope.CLUSTER, epilog="flowctl context show prod")
 def show(
     ctx: typer.Context,
     name: Annotated[
         str,
-        typer.Argument(
-            metavar="[NAME]",
-            help="Name of the context (default: the current one).",
-            autocompletion=complete_context,
+        argument(
+            Names.VALUE,
+            "[NAME]",
+            "Name of the context (default: the current one).",
+            complete_context,
         ),
     ] = "",
 ) -> None:
@@ -96,7 +95,7 @@ def _word(value: object) -> str:
     return "yes" if value is True else str(value)
 
 
-@app.command(name="use", epilog="flowctl context use prod")
+@app.command("use", Changes.SELECTED, scope=Scope.ANYWHERE, epilog="flowctl context use prod")
 def use(ctx: typer.Context, name: Name) -> None:
     """Set the default context; --context and FLOWCTL_CONTEXT override it."""
     session = session_of(ctx)
@@ -112,7 +111,9 @@ def _report_other_selection(session: Session, name: str) -> None:
 
 
 @app.command(
-    name="add",
+    "add",
+    Changes.NEW,
+    scope=Scope.CONTEXT,
     epilog=(
         "flowctl context add prod --ssh deploy@h1 --production\n"
         "flowctl context add prod --state @/run/secrets/state "
@@ -121,7 +122,7 @@ def _report_other_selection(session: Session, name: str) -> None:
 )
 def add(
     ctx: typer.Context,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the context.")],
+    name: Annotated[str, argument(Names.VALUE, "NAME", "Name of the context.")],
     home: Annotated[str, typer.Option("--home", help="Home folder of a local cluster.")] = "",
     state: Annotated[
         str, typer.Option("--state", help="Database URL; @FILE or - reads it from a file or stdin.")
@@ -181,13 +182,15 @@ def add(
 
 
 @app.command(
-    name="import",
+    "import",
+    Changes.NEW,
+    scope=Scope.ANYWHERE,
     epilog="flowctl context import\nflowctl context import ana.toml --name prod --use",
 )
 def import_(
     ctx: typer.Context,
     file: Annotated[
-        str, typer.Argument(metavar="[FILE]", help="File with the context; - reads stdin.")
+        str, argument(Names.PATH, "[FILE]", "File with the context; - reads stdin.")
     ] = "-",
     name: Annotated[str, typer.Option("--name", help="Name for the context on this machine.")] = "",
     replace: Annotated[
@@ -229,7 +232,7 @@ def import_(
             print_message(session.flags, f"to use it: flowctl context use {added.name}")
 
 
-@app.command(name="rm", epilog="flowctl context rm test")
+@app.command("rm", Changes.SELECTED, scope=Scope.ANYWHERE, epilog="flowctl context rm test")
 def rm(ctx: typer.Context, name: Name) -> None:
     """Remove a context from the configuration file; its cluster is not changed."""
     session = session_of(ctx)

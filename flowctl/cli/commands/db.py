@@ -11,6 +11,7 @@ import typer
 
 from flowctl.base.config.settings import redact
 from flowctl.base.text.formatting import plural
+from flowctl.cli.frame.effects import Changes, Names, Prints, Scope, argument
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import json_text, print_message, save, show_document, show_object
@@ -24,7 +25,7 @@ lazy from flowctl.features.hosts.services import addresses
 lazy from flowctl.services.daemons import distribution
 lazy from flowctl.services.maintenance import database, missing_credentials
 
-app = command_app(group=True)
+app = command_app(group=True, scope=Scope.CLUSTER)
 
 
 @contextmanager
@@ -36,13 +37,13 @@ def _open_unchecked(session: Session) -> Iterator[Control]:
         yield control
 
 
-@app.command(name="init", epilog="flowctl db init")
+@app.command("init", Changes.NEW, scope=Scope.ANYWHERE, epilog="flowctl db init")
 def init(ctx: typer.Context) -> None:
     """Create the database, or migrate an existing one."""
     migrate(ctx)
 
 
-@app.command(name="migrate", epilog="flowctl db migrate")
+@app.command("migrate", Changes.NEW, epilog="flowctl db migrate")
 def migrate(ctx: typer.Context) -> None:
     """Migrate the database schema to this version of flowctl.
 
@@ -65,7 +66,7 @@ def migrate(ctx: typer.Context) -> None:
         )
 
 
-@app.command(name="check", epilog="flowctl db check")
+@app.command("check", Changes.NOTHING, epilog="flowctl db check")
 def check(ctx: typer.Context) -> None:
     """Check the connection and the schema version, and a SQLite file for damage."""
     session = session_of(ctx)
@@ -77,7 +78,7 @@ def check(ctx: typer.Context) -> None:
     )
 
 
-@app.command(name="json", epilog="flowctl db json --out dump.json")
+@app.command("json", Changes.NOTHING, epilog="flowctl db json --out dump.json")
 def as_json(
     ctx: typer.Context,
     out: Annotated[str, typer.Option("--out", help="Write to this file instead of stdout.")] = "",
@@ -100,9 +101,14 @@ def as_json(
 
 
 @app.command(
-    name="dump",
-    epilog="flowctl db dump | gzip > flowctl.dump.gz\n"
-    "flowctl db dump | flowctl --context servers db load",
+    "dump",
+    Changes.NEW,
+    Prints.TEXT,
+    Scope.ANYWHERE,
+    epilog=(
+        "flowctl db dump | gzip > flowctl.dump.gz\n"
+        "flowctl db dump | flowctl --context servers db load"
+    ),
 )
 def dump(
     ctx: typer.Context,
@@ -139,10 +145,12 @@ def _output(out: str) -> Iterator[BinaryIO]:
         raise InvalidInput(f"cannot write {out}: {error.strerror}") from error
 
 
-@app.command(name="load", epilog="flowctl db load flowctl.dump\nflowctl db load < flowctl.dump")
+@app.command(
+    "load", Changes.NEW, epilog="flowctl db load flowctl.dump\nflowctl db load < flowctl.dump"
+)
 def load(
     ctx: typer.Context,
-    file: Annotated[str, typer.Argument(metavar="[FILE]", help="The dump; - for stdin.")] = "-",
+    file: Annotated[str, argument(Names.PATH, "[FILE]", "The dump; - for stdin.")] = "-",
 ) -> None:
     """Load a dump into an empty database, of SQLite or Postgres.
 
@@ -183,7 +191,7 @@ def _input(file: str) -> Iterator[BinaryIO]:
         raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
 
 
-@app.command(name="drop", epilog="flowctl db drop")
+@app.command("drop", Changes.ALL, epilog="flowctl db drop")
 def drop(ctx: typer.Context, yes: Yes = False) -> None:
     """Delete all data: networks, agents, calls and results. Tables of other applications stay."""
     session = session_of(ctx)

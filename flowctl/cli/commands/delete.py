@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_address, complete_processor
+from flowctl.cli.frame.effects import Changes, Names, Purpose, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
     is_for_programs,
@@ -40,11 +41,12 @@ _NEVER_FORCED = ("call", "scheduler", ENVIRONMENT)
 
 Targets = Annotated[
     list[str],
-    typer.Argument(
-        metavar="KIND [NAME]...",
-        help="Kind (app, environment, processor, socket, plug, deployment, call, agent or "
+    argument(
+        Names.ADDRESS,
+        "KIND [NAME]...",
+        "Kind (app, environment, processor, socket, plug, deployment, call, agent or "
         "scheduler) and names.",
-        autocompletion=complete_address,
+        complete_address,
     ),
 ]
 Purge = Annotated[bool, typer.Option("--purge", help="Delete waiting messages, too.")]
@@ -57,7 +59,9 @@ Force = Annotated[
     ),
 ]
 Before = Annotated[
-    str, typer.Option("--before", help="calls: only those older than this, such as 7d.")
+    str,
+    typer.Option("--before", help="calls: only those older than this, such as 7d."),
+    Purpose.NARROWS,
 ]
 OfProcessor = Annotated[
     str,
@@ -66,11 +70,14 @@ OfProcessor = Annotated[
         help="calls: only those of this processor.",
         autocompletion=complete_processor,
     ),
+    Names.OBJECT,
+    Purpose.NARROWS,
 ]
 
 
 @app.command(
-    name="delete",
+    "delete",
+    Changes.SELECTED,
     epilog="flowctl delete environment pr-17 --purge\nflowctl delete calls --tag customer=17",
 )
 def delete(

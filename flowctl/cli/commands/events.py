@@ -11,6 +11,7 @@ import typer
 from msgspec import structs
 
 from flowctl.cli.frame.completion import complete_processor
+from flowctl.cli.frame.effects import Changes, Names, Prints, Purpose, argument
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
@@ -52,18 +53,23 @@ listen_app = command_app()
 _MARK = re.compile(r"\d+\.\d+\.\d+")
 
 From = Annotated[
-    str, typer.Option("--since", help="Start after this event id, or at a time, such as 10m (ago).")
+    str,
+    typer.Option("--since", help="Start after this event id, or at a time, such as 10m (ago)."),
+    Purpose.NARROWS,
 ]
 
 
 @events_app.command(
-    name="events", epilog=("flowctl events --since 1h\nflowctl events processor price --follow")
+    "events",
+    Changes.NOTHING,
+    Prints.LISTING,
+    epilog="flowctl events --since 1h\nflowctl events processor price --follow",
 )
 def events(
     ctx: typer.Context,
     what: Annotated[
         list[str] | None,
-        typer.Argument(metavar="[KIND [NAME]]", help="Only events of this kind or object."),
+        argument(Names.ADDRESS, "[KIND [NAME]]", "Only events of this kind or object."),
     ] = None,
     follow: Annotated[
         bool, typer.Option("-f", "--follow", help="Keep printing new events until Ctrl-C.")
@@ -106,16 +112,22 @@ def events(
         show_table(wording.table(control, table), session.flags)
 
 
-@listen_app.command(name="listen", epilog=("flowctl listen\nflowctl listen price.log --since 10m"))
+@listen_app.command(
+    "listen",
+    Changes.NOTHING,
+    Prints.LISTING,
+    epilog="flowctl listen\nflowctl listen price.log --since 10m",
+)
 def listen(
     ctx: typer.Context,
     channels: Annotated[
         list[str] | None,
-        typer.Argument(
-            metavar="[CHANNEL]...",
-            help="PROCESSOR, PROCESSOR.TOPIC, or TOPIC for all processors; topics: "
+        argument(
+            Names.VALUE,
+            "[CHANNEL]...",
+            "PROCESSOR, PROCESSOR.TOPIC, or TOPIC for all processors; topics: "
             "task, log, data, state.",
-            autocompletion=complete_processor,
+            complete_processor,
         ),
     ] = None,
     since: From = "",
@@ -124,8 +136,12 @@ def listen(
         typer.Option(
             "--processor", help="Only events of this processor.", autocompletion=complete_processor
         ),
+        Names.OBJECT,
+        Purpose.NARROWS,
     ] = "",
-    run: Annotated[str, typer.Option("-t", "--run", help="Only events of this run.")] = "",
+    run: Annotated[
+        str, typer.Option("-t", "--run", help="Only events of this run."), Names.CALL
+    ] = "",
     kind: Annotated[
         str, typer.Option("--kind", help="Only events of this kind of object, such as call.")
     ] = "",

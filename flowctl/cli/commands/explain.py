@@ -6,6 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from flowctl.base import exit_codes
+from flowctl.cli.frame.effects import Changes, Names, Prints, Scope, argument
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, show_document, show_table
@@ -21,16 +22,20 @@ app = command_app()
 
 
 @app.command(
-    name="explain",
+    "explain",
+    Changes.NOTHING,
+    Prints.LISTING,
+    Scope.CLUSTER,
     epilog="flowctl explain processors.retry\nflowctl explain recipe -o json > recipe.schema.json",
 )
 def explain(
     ctx: typer.Context,
     path: Annotated[
         str,
-        typer.Argument(
-            metavar="[PATH]",
-            help="Recipe key, such as processors.retry, or recipe, refinement, exits or kinds "
+        argument(
+            Names.VALUE,
+            "[PATH]",
+            "Recipe key, such as processors.retry, or recipe, refinement, exits or kinds "
             "(default: the top-level keys).",
         ),
     ] = "",

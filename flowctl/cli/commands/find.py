@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.cli.frame.effects import Changes, Names, Prints, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import is_whole, show_pages, show_table
 from flowctl.cli.frame.output_filters import row_filter
@@ -19,14 +20,20 @@ from flowctl.services.runs import found_runs as search
 app = command_app()
 
 
-@app.command(name="find", epilog="flowctl find 4711\nflowctl find order=4711 shop=ch -o json")
+@app.command(
+    "find",
+    Changes.NOTHING,
+    Prints.LISTING,
+    epilog="flowctl find 4711\nflowctl find order=4711 shop=ch -o json",
+)
 def find(
     ctx: typer.Context,
     terms: Annotated[
         list[str],
-        typer.Argument(
-            metavar="[NAME=]VALUE...",
-            help="A tag, or the value of any tag or an idempotency key; a run must match all. "
+        argument(
+            Names.VALUE,
+            "[NAME=]VALUE...",
+            "A tag, or the value of any tag or an idempotency key; a run must match all. "
             "A value that contains = needs its NAME.",
         ),
     ],

@@ -6,6 +6,7 @@ import typer
 
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_processor
+from flowctl.cli.frame.effects import Changes, Names, Prints, Scope, UnusedWith, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_items, show_sheet, show_table
 from flowctl.cli.frame.session import read_text, session_of
@@ -21,20 +22,14 @@ gate_app = command_app(group=True)
 data_app = command_app(group=True)
 
 Gates = Annotated[
-    list[str],
-    typer.Argument(
-        metavar="GATE...", help="Names of gate processors.", autocompletion=complete_processor
-    ),
+    list[str], argument(Names.OBJECT, "GATE...", "Names of gate processors.", complete_processor)
 ]
 Data = Annotated[
-    str,
-    typer.Argument(
-        metavar="PROCESSOR", help="Name of the data processor.", autocompletion=complete_processor
-    ),
+    str, argument(Names.OBJECT, "PROCESSOR", "Name of the data processor.", complete_processor)
 ]
 
 
-@gate_app.command(name="ls", epilog="flowctl gate ls")
+@gate_app.command("ls", Changes.NOTHING, Prints.LISTING, Scope.NETWORKS, epilog="flowctl gate ls")
 def gate_ls(ctx: typer.Context) -> None:
     """List gates with their number of waiting messages."""
     session = session_of(ctx)
@@ -44,14 +39,11 @@ def gate_ls(ctx: typer.Context) -> None:
         show_table(views.gates(gates, control.clock.now()), session.flags)
 
 
-@gate_app.command(name="show", epilog="flowctl gate show approval")
+@gate_app.command("show", Changes.NOTHING, epilog="flowctl gate show approval")
 def gate_show(
     ctx: typer.Context,
     gate: Annotated[
-        str,
-        typer.Argument(
-            metavar="GATE", help="Name of the gate processor.", autocompletion=complete_processor
-        ),
+        str, argument(Names.OBJECT, "GATE", "Name of the gate processor.", complete_processor)
     ],
 ) -> None:
     """Show the details of a gate."""
@@ -60,13 +52,13 @@ def gate_show(
         show_sheet(sheet(control, "processor", gate), session.flags)
 
 
-@gate_app.command(name="open", epilog="flowctl gate open approval")
+@gate_app.command("open", Changes.SELECTED, epilog="flowctl gate open approval")
 def gate_open(ctx: typer.Context, gate: Gates) -> None:
     """Open gates; waiting and new messages pass."""
     _set(ctx, gate, closed=False)
 
 
-@gate_app.command(name="close", epilog="flowctl gate close approval")
+@gate_app.command("close", Changes.SELECTED, epilog="flowctl gate close approval")
 def gate_close(ctx: typer.Context, gate: Gates) -> None:
     """Close gates; messages wait in their queues until the gate is opened."""
     _set(ctx, gate, closed=True)
@@ -86,13 +78,13 @@ def _set(ctx: typer.Context, gates: list[str], *, closed: bool) -> None:
         for_each(gates, set_gate)
 
 
-@data_app.command(name="emit", epilog=("flowctl data emit prices\nflowctl data emit prices euro"))
+@data_app.command(
+    "emit", Changes.NEW, epilog="flowctl data emit prices\nflowctl data emit prices euro"
+)
 def emit(
     ctx: typer.Context,
     processor: Data,
-    name: Annotated[
-        str, typer.Argument(metavar="[OBJECT]", help="Object to send (default: all).")
-    ] = "",
+    name: Annotated[str, argument(Names.VALUE, "[OBJECT]", "Object to send (default: all).")] = "",
 ) -> None:
     """Send the current objects of a data processor; print the call IDs."""
     session = session_of(ctx)
@@ -104,7 +96,9 @@ def emit(
             print_message(session.flags, f"not processed yet: {idle}")
 
 
-@data_app.command(name="ls", epilog="flowctl data ls prices")
+@data_app.command(
+    "ls", Changes.NOTHING, Prints.LISTING, Scope.NETWORKS, epilog="flowctl data ls prices"
+)
 def data_ls(ctx: typer.Context, processor: Data) -> None:
     """List the objects of a data processor, including objects of its module without a socket."""
     session = session_of(ctx)
@@ -114,7 +108,8 @@ def data_ls(ctx: typer.Context, processor: Data) -> None:
 
 
 @data_app.command(
-    name="add",
+    "add",
+    Changes.NEW,
     epilog=(
         "flowctl data add prices euro --csv euro.csv\n"
         "flowctl data add prices euro --url https://prices.example.org/euro.json"
@@ -123,7 +118,7 @@ def data_ls(ctx: typer.Context, processor: Data) -> None:
 def add(
     ctx: typer.Context,
     processor: Data,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the object.")],
+    name: Annotated[str, argument(Names.VALUE, "NAME", "Name of the object.")],
     json: Annotated[
         str,
         typer.Option(
@@ -138,7 +133,9 @@ def add(
     ] = "",
     url: Annotated[str, typer.Option("--url", help="Fetch the object from this URL.")] = "",
     task: Annotated[
-        str, typer.Option("--object", help="Object of the module to send (default: NAME).")
+        str,
+        typer.Option("--object", help="Object of the module to send (default: NAME)."),
+        UnusedWith("--json", "--csv", "--url"),
     ] = "",
 ) -> None:
     """Add an object to a data processor."""

@@ -5,6 +5,7 @@ from typing import Annotated, cast
 
 import typer
 
+from flowctl.cli.frame.effects import Changes, Names, Prints, Scope, argument
 from flowctl.cli.frame.lazy import LazyGroup, command_app
 from flowctl.cli.frame.output import warn_ignored
 from flowctl.cli.frame.session import session_of
@@ -16,11 +17,17 @@ completion_app = command_app()
 SHELLS = ("bash", "zsh", "fish")
 
 
-@app.command(name="help", epilog="flowctl help errors retry\nflowctl help --all")
+@app.command(
+    "help",
+    Changes.NOTHING,
+    Prints.TEXT,
+    Scope.CLUSTER,
+    epilog="flowctl help errors retry\nflowctl help --all",
+)
 def show_help(
     ctx: typer.Context,
     words: Annotated[
-        list[str] | None, typer.Argument(metavar="[COMMAND]...", help="Command to explain.")
+        list[str] | None, argument(Names.VALUE, "[COMMAND]...", "Command to explain.")
     ] = None,
     every: Annotated[
         bool, typer.Option("--all", help="List all commands, and the options of every command.")
@@ -37,9 +44,11 @@ def show_help(
         root.invoke(inner)
 
 
-@completion_app.command(name="completion", epilog="flowctl completion zsh")
+@completion_app.command(
+    "completion", Changes.NOTHING, Prints.TEXT, Scope.CLUSTER, epilog="flowctl completion zsh"
+)
 def completion(
-    shell: Annotated[str, typer.Argument(metavar="[SHELL]", help="bash, zsh or fish.")] = "bash",
+    shell: Annotated[str, argument(Names.VALUE, "[SHELL]", "bash, zsh or fish.")] = "bash",
 ) -> None:
     """Print the completion script of a shell; append it to the startup file, such as ~/.bashrc."""
     if shell not in SHELLS:

@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.cli.frame.effects import Changes, Names, Prints
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
@@ -38,6 +39,7 @@ Number = Annotated[
     typer.Argument(
         metavar="[ID]", min=0, help="ID of a change, from `flowctl history`.", show_default=False
     ),
+    Names.CHANGE,
 ]
 Force = Annotated[
     bool,
@@ -45,7 +47,9 @@ Force = Annotated[
 ]
 
 
-@history_app.command(name="history", epilog=("flowctl history --mine\nflowctl history 42"))
+@history_app.command(
+    "history", Changes.NOTHING, Prints.LISTING, epilog="flowctl history --mine\nflowctl history 42"
+)
 def history(
     ctx: typer.Context,
     number: Number = 0,
@@ -74,7 +78,7 @@ def history(
         show_table(wording.table(control, table), session.flags)
 
 
-@undo_app.command(name="undo", epilog=("flowctl undo\nflowctl undo 42"))
+@undo_app.command("undo", Changes.SELECTED, epilog="flowctl undo\nflowctl undo 42")
 def undo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
     """Undo your latest change, or the one with the given ID; later changes are kept."""
     session = session_of(ctx)
@@ -84,7 +88,7 @@ def undo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
         _show_entries(session, control, entries, "undone")
 
 
-@redo_app.command(name="redo", epilog="flowctl redo")
+@redo_app.command("redo", Changes.SELECTED, epilog="flowctl redo")
 def redo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
     """Redo the change that was undone last, or the one with the given ID."""
     session = session_of(ctx)

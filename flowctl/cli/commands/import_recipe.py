@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from flowctl.cli.frame.effects import Changes, Names, Scope, argument
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, print_message, save, show_document, warn_ignored
@@ -17,13 +18,14 @@ app = command_app()
 
 
 @app.command(
-    name="import", epilog="flowctl import pyfi.yaml\nflowctl import pyfi.yaml --output recipe.yaml"
+    "import",
+    Changes.NOTHING,
+    scope=Scope.CLUSTER,
+    epilog="flowctl import pyfi.yaml\nflowctl import pyfi.yaml --output recipe.yaml",
 )
 def import_(
     ctx: typer.Context,
-    file: Annotated[
-        str, typer.Argument(metavar="FILE|-", help="Network description; - reads stdin.")
-    ],
+    file: Annotated[str, argument(Names.PATH, "FILE|-", "Network description; - reads stdin.")],
     output: Annotated[
         str,
         typer.Option(

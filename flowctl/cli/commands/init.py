@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from flowctl.base.system import platforms
+from flowctl.cli.frame.effects import Changes, Names, Prints, Scope, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, print_message
 from flowctl.cli.frame.session import session_of
@@ -17,12 +18,13 @@ lazy from flowctl.services.local import projects
 app = command_app()
 
 
-@app.command(name="init", epilog="flowctl init shop\nflowctl init")
+@app.command(
+    "init", Changes.NEW, Prints.TEXT, Scope.ANYWHERE, epilog="flowctl init shop\nflowctl init"
+)
 def init(
     ctx: typer.Context,
     directory: Annotated[
-        str,
-        typer.Argument(metavar="[DIRECTORY]", help="Root of the project (default: this one)."),
+        str, argument(Names.PATH, "[DIRECTORY]", "Root of the project (default: this one).")
     ] = ".",
 ) -> None:
     """Write a small project with tasks and a test, or add them to an existing project.

@@ -18,6 +18,7 @@ from flowctl.cli.frame.completion import (
     complete_task_or_processor,
     complete_worker,
 )
+from flowctl.cli.frame.effects import Changes, Names, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Interrupt, Processors, Timeout, Wait, Yes
@@ -31,6 +32,7 @@ from flowctl.output.render.basics.table import builtin, to_document
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.control import Control
 from flowctl.services.object_names import split
+lazy from flowctl.cli.frame import given_network
 lazy from flowctl.planning import socket_state
 lazy from flowctl.services import operations
 lazy from flowctl.services.cluster import (
@@ -47,10 +49,11 @@ Done = Callable[[Processor, str], str]
 """Return the message for a changed processor; the second argument describes its state."""
 _Pausable = Annotated[
     list[str],
-    typer.Argument(
-        metavar="NAME...",
-        help="Tasks or processors; or `app` (also `network`) and the names of whole apps.",
-        autocompletion=complete_task_or_processor,
+    argument(
+        Names.PROCESSORS,
+        "NAME...",
+        "Tasks or processors; or `app` (also `network`) and the names of whole apps.",
+        complete_task_or_processor,
     ),
 ]
 _PAUSING = ("pause", "resume")
@@ -89,6 +92,7 @@ def _verb(verb: str, example: str, text: str, done: Done = _state) -> typer.Type
         ctx: typer.Context, names: list[str], wait: bool, timeout: str, force: bool
     ) -> None:
         if is_for_agents and (agents := _agents(names)):
+            _ignore_network(session_of(ctx))
             request_agents_and_wait(ctx, agents, verb, wait=wait, timeout=timeout, force=force)
         elif _are_networks(ctx, names):
             request_networks(ctx, names[1:], verb, wait=wait, timeout=timeout, force=force)
@@ -118,7 +122,7 @@ def _verb(verb: str, example: str, text: str, done: Done = _state) -> typer.Type
     command: Callable[..., None] = run_pausing if verb in _PAUSING else run
     if verb in running_calls.ENDING:
         command = run_ending
-    app.command(name=verb, epilog=example, help=text)(command)
+    app.command(verb, Changes.SELECTED, epilog=example, help=text)(command)
     return app
 
 
@@ -161,16 +165,19 @@ kill_app = command_app()
 
 
 @scale_app.command(
-    name="scale", epilog=("flowctl scale tasks=4\nflowctl scale tasks=+2 pages=-1 --wait")
+    "scale",
+    Changes.SELECTED,
+    epilog="flowctl scale tasks=4\nflowctl scale tasks=+2 pages=-1 --wait",
 )
 def scale(
     ctx: typer.Context,
     amounts: Annotated[
         list[str],
-        typer.Argument(
-            metavar="PROCESSOR=N...",
-            help="New concurrency, absolute (tasks=4) or relative (tasks=+2, tasks=-1).",
-            autocompletion=complete_processor,
+        argument(
+            Names.OBJECT,
+            "PROCESSOR=N...",
+            "New concurrency, absolute (tasks=4) or relative (tasks=+2, tasks=-1).",
+            complete_processor,
         ),
     ],
     wait: Wait = False,
@@ -192,14 +199,11 @@ def scale(
     _act(ctx, list(targets), "scale", describe_result, wait=wait, timeout=timeout, amounts=targets)
 
 
-@kill_app.command(name="kill", epilog="flowctl kill host1.shop.price.worker.1 --yes")
+@kill_app.command("kill", Changes.SELECTED, epilog="flowctl kill host1.shop.price.worker.1 --yes")
 def kill(
     ctx: typer.Context,
     names: Annotated[
-        list[str],
-        typer.Argument(
-            metavar="WORKER...", help="Names of workers.", autocompletion=complete_worker
-        ),
+        list[str], argument(Names.OBJECT, "WORKER...", "Names of workers.", complete_worker)
     ],
     yes: Yes = False,
 ) -> None:
@@ -343,6 +347,11 @@ def _agents(names: list[str]) -> list[str]:
             "agents cannot be combined with others", remedy="use one command for each"
         )
     return [name for _, name in targets]
+
+
+def _ignore_network(session: Session) -> None:
+    if session.flags.network:
+        given_network.ignore(session, "on agents")
 
 
 def _bare(name: str) -> str:

@@ -6,6 +6,7 @@ import typer
 
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_address
+from flowctl.cli.frame.effects import Changes, Names, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.session import session_of
@@ -21,16 +22,15 @@ unlock_app = command_app()
 
 Lockable = Annotated[
     list[str],
-    typer.Argument(
-        metavar="KIND NAME...",
-        help="app, network or processor, and names.",
-        autocompletion=complete_address,
+    argument(
+        Names.ADDRESS, "KIND NAME...", "app, network or processor, and names.", complete_address
     ),
 ]
 
 
 @lock_app.command(
-    name="lock",
+    "lock",
+    Changes.SELECTED,
     epilog='flowctl lock processor price --reason "month end"\nflowctl lock app shop',
 )
 def lock(
@@ -58,10 +58,7 @@ def lock(
         for_each(_words(what), lock_object)
 
 
-@unlock_app.command(
-    name="unlock",
-    epilog="flowctl unlock processor price",
-)
+@unlock_app.command("unlock", Changes.SELECTED, epilog="flowctl unlock processor price")
 def unlock(
     ctx: typer.Context,
     what: Lockable,

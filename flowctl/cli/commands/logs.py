@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from flowctl.base.text.formatting import clock_time, harmless, plural
 from flowctl.cli.frame.completion import complete_task_or_processor
+from flowctl.cli.frame.effects import Changes, Names, argument
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
@@ -48,7 +49,8 @@ _LABEL_WIDTH = 40
 
 
 @app.command(
-    name="logs",
+    "logs",
+    Changes.NOTHING,
     epilog=(
         "flowctl logs price --since 10m --follow\n"
         "flowctl logs --tag order=4711 --grep Traceback --around 5"
@@ -58,10 +60,11 @@ def logs(
     ctx: typer.Context,
     names: Annotated[
         list[str] | None,
-        typer.Argument(
-            metavar="[NAME]...",
-            help="Task, processor, worker, schedulerd or agentd (default: all).",
-            autocompletion=complete_task_or_processor,
+        argument(
+            Names.OBJECT,
+            "[NAME]...",
+            "Task, processor, worker, schedulerd or agentd (default: all).",
+            complete_task_or_processor,
         ),
     ] = None,
     follow: Annotated[

@@ -6,6 +6,7 @@ lazy from shutil import get_terminal_size
 import typer
 
 from flowctl.cli.frame.completion import complete_socket
+from flowctl.cli.frame.effects import Changes, Names, argument
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import is_for_programs, print_message, show_object, show_rows
@@ -18,17 +19,13 @@ app = command_app()
 
 
 @app.command(
-    name="periods",
+    "periods",
+    Changes.NOTHING,
     epilog="flowctl periods daily\nflowctl periods daily --from 2026-12-01 --to 2026-12-31 -o json",
 )
 def periods(
     ctx: typer.Context,
-    task: Annotated[
-        str,
-        typer.Argument(
-            metavar="TASK", help="Task with a schedule.", autocompletion=complete_socket
-        ),
-    ],
+    task: Annotated[str, argument(Names.OBJECT, "TASK", "Task with a schedule.", complete_socket)],
     start: Annotated[
         str,
         typer.Option(

@@ -10,6 +10,7 @@ from flowctl.base.system.progress_lines import ProgressLines
 from flowctl.base.text.formatting import plural
 from flowctl.cli.commands.show import list_kind
 from flowctl.cli.frame.completion import complete_queue
+from flowctl.cli.frame.effects import Changes, Names, Prints, Purpose, Scope, argument
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
@@ -43,26 +44,25 @@ app = command_app(group=True)
 
 Queue = Annotated[
     str,
-    typer.Argument(
-        metavar="QUEUE",
-        help="Queue, or the task or plug that it belongs to.",
-        autocompletion=complete_queue,
+    argument(
+        Names.OBJECT, "QUEUE", "Queue, or the task or plug that it belongs to.", complete_queue
     ),
 ]
 Dead = Annotated[bool, typer.Option("--dead", help="Use the dead letters of the task.")]
 Ids = Annotated[
-    list[str] | None,
-    typer.Argument(metavar="[ID]...", help="Message IDs or unique prefixes of them."),
+    list[str] | None, argument(Names.VALUE, "[ID]...", "Message IDs or unique prefixes of them.")
 ]
 ForGood = Annotated[
     bool, typer.Option("--for-good", help="Delete permanently instead of moving to the trash.")
 ]
 Limit = Annotated[
-    int, typer.Option("--limit", min=0, help="Maximum number of messages; 0 for all.")
+    int,
+    typer.Option("--limit", min=0, help="Maximum number of messages; 0 for all."),
+    Purpose.SELECTS,
 ]
 
 
-@app.command(name="ls", epilog="flowctl queue ls")
+@app.command("ls", Changes.NOTHING, Prints.LISTING, Scope.NETWORKS, epilog="flowctl queue ls")
 def ls(ctx: typer.Context) -> None:
     """List queues with their message counts."""
     session = session_of(ctx)
@@ -71,8 +71,10 @@ def ls(ctx: typer.Context) -> None:
 
 
 @app.command(
-    name="peek",
-    epilog=("flowctl queue peek price\nflowctl queue peek price --dead --full"),
+    "peek",
+    Changes.NOTHING,
+    Prints.LISTING,
+    epilog="flowctl queue peek price\nflowctl queue peek price --dead --full",
 )
 def peek(
     ctx: typer.Context,
@@ -108,7 +110,7 @@ def peek(
             show_table(table, session.flags)
 
 
-@app.command(name="purge", epilog="flowctl queue purge price")
+@app.command("purge", Changes.SELECTED, epilog="flowctl queue purge price")
 def purge(
     ctx: typer.Context,
     queue: Queue,
@@ -143,7 +145,7 @@ def purge(
             )
 
 
-@app.command(name="rm", epilog="flowctl queue rm price 3f9a1c")
+@app.command("rm", Changes.SELECTED, epilog="flowctl queue rm price 3f9a1c")
 def rm(
     ctx: typer.Context,
     queue: Queue,
@@ -162,11 +164,18 @@ def rm(
         _show_count(session, name, "removed", queues.remove(control, name, ids, for_good=for_good))
 
 
-@app.command(name="trash", epilog=("flowctl queue trash\nflowctl queue trash --empty"))
+@app.command(
+    "trash",
+    Changes.SELECTED,
+    Prints.LISTING,
+    epilog="flowctl queue trash\nflowctl queue trash --empty",
+)
 def trash(
     ctx: typer.Context,
     empty: Annotated[
-        bool, typer.Option("--empty", help="Permanently delete all messages in the trash.")
+        bool,
+        typer.Option("--empty", help="Permanently delete all messages in the trash."),
+        Purpose.ENABLES_CHANGE,
     ] = False,
     yes: Yes = False,
 ) -> None:
@@ -184,7 +193,7 @@ def trash(
         )
 
 
-@app.command(name="retry", epilog="flowctl queue retry price --limit 100")
+@app.command("retry", Changes.SELECTED, epilog="flowctl queue retry price --limit 100")
 def retry(
     ctx: typer.Context, queue: Queue, ids: Ids = None, limit: Limit = 0, yes: Yes = False
 ) -> None:
@@ -219,17 +228,13 @@ def _plan_letters(session: Session, control: Control, repair: RetryLetters) -> R
     return planned
 
 
-@app.command(name="move", epilog="flowctl queue move shop.unroutable price.total")
+@app.command("move", Changes.SELECTED, epilog="flowctl queue move shop.unroutable price.total")
 def move(
     ctx: typer.Context,
     source: Queue,
     target: Annotated[
         str,
-        typer.Argument(
-            metavar="TARGET",
-            help="Queue, task or plug to move to.",
-            autocompletion=complete_queue,
-        ),
+        argument(Names.DESTINATION, "TARGET", "Queue, task or plug to move to.", complete_queue),
     ],
     ids: Ids = None,
     limit: Limit = 0,

@@ -20,6 +20,7 @@ from flowctl.base.system import ssh_calls
 from flowctl.base.text.formatting import plural
 from flowctl.cli.frame import given_network
 from flowctl.cli.frame.completion import complete_network
+from flowctl.cli.frame.effects import Changes, Names, PathIf, Purpose, argument
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.handled_options import WARNINGS, note_handled
 from flowctl.cli.frame.lazy import command_app
@@ -73,9 +74,10 @@ export_app = command_app()
 
 RecipeArgument = Annotated[
     str,
-    typer.Argument(
-        metavar="FILE|FOLDER|MODULE:APP|-",
-        help="App such as shop.tasks:app, recipe file, or folder with recipes; - reads stdin.",
+    argument(
+        Names.PATH,
+        "FILE|FOLDER|MODULE:APP|-",
+        "App such as shop.tasks:app, recipe file, or folder with recipes; - reads stdin.",
     ),
 ]
 Comment = Annotated[
@@ -139,6 +141,8 @@ NamedSockets = Annotated[
         help="With --against: also run this task, old and new code, even if it is not pure "
         "or does not change (repeatable).",
     ),
+    Names.OBJECT,
+    Purpose.NARROWS,
 ]
 Sample = Annotated[
     int | None,
@@ -153,7 +157,8 @@ ComparisonTimeout = Annotated[
 
 
 @plan_app.command(
-    name="plan",
+    "plan",
+    Changes.NOTHING,
     epilog="flowctl plan shop:app --against 24h\nflowctl plan recipe.yaml --out shop.plan",
 )
 def plan(
@@ -240,23 +245,28 @@ def _compare(
         return comparisons.compare(control, parsed_recipes, plans, request)
 
 
+def _is_recipe(place: str) -> bool:
+    return not versions.is_address(place) or Path(place).exists()
+
+
 @diff_app.command(
-    name="diff",
-    epilog="flowctl diff shop:app\nflowctl diff shop@12 shop@15",
+    "diff", Changes.NOTHING, epilog="flowctl diff shop:app\nflowctl diff shop@12 shop@15"
 )
 def diff(
     ctx: typer.Context,
     place: Annotated[
         str,
-        typer.Argument(
-            metavar="MODULE:APP|FILE|FOLDER|-|VERSION",
-            help="App, recipe file or folder, - for stdin, or a version such as shop@12.",
+        argument(
+            Names.VERSION,
+            "MODULE:APP|FILE|FOLDER|-|VERSION",
+            "App, recipe file or folder, - for stdin, or a version such as shop@12.",
         ),
+        PathIf(_is_recipe),
     ] = "",
     version: Annotated[
         str,
-        typer.Argument(
-            metavar="[VERSION]", help="Newer version to compare with (default: the live one)."
+        argument(
+            Names.VERSION, "[VERSION]", "Newer version to compare with (default: the live one)."
         ),
     ] = "",
     file: Files = None,
@@ -272,7 +282,7 @@ def diff(
     version of the same name.
     """
     session = session_of(ctx)
-    is_version = not file and versions.is_address(place) and not Path(place).exists()
+    is_version = not (file or _is_recipe(place))
     if is_version:
         of_recipes = {"--celery": celery, "--django": django, "--var": variable}
         warn_ignored(session.flags, of_recipes, "with a version")
@@ -305,7 +315,8 @@ def diff(
 
 
 @apply_app.command(
-    name="apply",
+    "apply",
+    Changes.SELECTED,
     epilog="flowctl apply shop:app --wait\nflowctl apply shop:app -f production.yaml --canary 10%",
 )
 def apply(
@@ -316,7 +327,9 @@ def apply(
     celery: Celery = None,
     django: Django = "",
     plan_file: Annotated[
-        str, typer.Option("--plan", help="Apply a plan saved with `flowctl plan --out`.")
+        str,
+        typer.Option("--plan", help="Apply a plan saved with `flowctl plan --out`."),
+        Purpose.GIVES_OBJECTS,
     ] = "",
     comment: Comment = "",
     canary: CanaryShare = None,
@@ -497,17 +510,19 @@ def _show_applied(session: Session, applied: applying.Applied) -> None:
 
 
 @export_app.command(
-    name="export",
-    epilog=("flowctl export shop@12\nflowctl export --from shop:app -f production.yaml"),
+    "export",
+    Changes.NOTHING,
+    epilog="flowctl export shop@12\nflowctl export --from shop:app -f production.yaml",
 )
 def export(
     ctx: typer.Context,
     network: Annotated[
         str,
-        typer.Argument(
-            metavar="[NETWORK|VERSION]",
-            help="App to export (default: the only one), or a version of it such as shop@12.",
-            autocompletion=complete_network,
+        argument(
+            Names.NETWORK,
+            "[NETWORK|VERSION]",
+            "App to export (default: the only one), or a version of it such as shop@12.",
+            complete_network,
         ),
     ] = "",
     made_by: Annotated[
@@ -574,15 +589,15 @@ def _show_text(session: Session, text: str) -> None:
 @stdout_to_stderr()
 def _read_recipes(
     session: Session,
-    argument: str,
+    place: str,
     files: list[str] | None,
     celery: list[str] | None,
     django: str,
     assignments: list[str] | None,
 ) -> list[recipe_reading.Recipe]:
     """Read the argument, `--celery` or `--django`, and then each `--file`, with the variables."""
-    ssh_calls.require_named(argument, *files or (), *celery or (), django, *assignments or ())
-    main_location = python_flows.source_argument(argument, celery=celery or (), django=django)
+    ssh_calls.require_named(place, *files or (), *celery or (), django, *assignments or ())
+    main_location = python_flows.source_argument(place, celery=celery or (), django=django)
     locations = [*filter(None, [main_location]), *(files or ())]
     if not (locations and all(locations)):  # an empty name comes from an unset variable of a script
         raise InvalidInput(

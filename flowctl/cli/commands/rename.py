@@ -6,6 +6,7 @@ import typer
 
 from flowctl.cli.commands.networks import await_network
 from flowctl.cli.frame.completion import complete_network, complete_processor
+from flowctl.cli.frame.effects import Changes, Names, argument
 from flowctl.cli.frame.kinds import KindGroup
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
@@ -20,7 +21,6 @@ lazy from flowctl.services.networks import renaming, sockets
 
 app = command_app(cls=KindGroup)
 
-NewName = Annotated[str, typer.Argument(metavar="NEW", help="New name.")]
 Force = Annotated[
     bool,
     typer.Option("--force", help="Rename tasks that keep an order; their senders have stopped."),
@@ -28,16 +28,13 @@ Force = Annotated[
 _REMINDER = "use the new name in your App or recipe, too"
 
 
-@app.command(name="processor", epilog="flowctl rename processor price pricing")
+@app.command("processor", Changes.SELECTED, epilog="flowctl rename processor price pricing")
 def processor(
     ctx: typer.Context,
     name: Annotated[
-        str,
-        typer.Argument(
-            metavar="NAME", help="Name of the processor.", autocompletion=complete_processor
-        ),
+        str, argument(Names.OBJECT, "NAME", "Name of the processor.", complete_processor)
     ],
-    new: NewName,
+    new: Annotated[str, argument(Names.VALUE, "NEW", "New name.")],
     force: Force = False,
     wait: Wait = False,
     timeout: Timeout = "",
@@ -71,16 +68,13 @@ def processor(
             await_network(session, control, network, since, limit)
 
 
-@app.command(name="network", epilog="flowctl rename app shop store")
+@app.command("network", Changes.SELECTED, epilog="flowctl rename app shop store")
 def network(
     ctx: typer.Context,
     name: Annotated[
-        str,
-        typer.Argument(
-            metavar="NAME", help="Name of the app or network.", autocompletion=complete_network
-        ),
+        str, argument(Names.NETWORK, "NAME", "Name of the app or network.", complete_network)
     ],
-    new: NewName,
+    new: Annotated[str, argument(Names.NEW_NETWORK, "NEW", "New name.")],
     force: Force = False,
     wait: Wait = False,
     timeout: Timeout = "",

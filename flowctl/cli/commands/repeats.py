@@ -21,6 +21,7 @@ from flowctl.cli.frame.completion import (
     complete_processor,
     complete_task_or_processor,
 )
+from flowctl.cli.frame.effects import Changes, Names, Prints, Purpose, Scope, UnusedWith, argument
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import ListGroup, command_app
 from flowctl.cli.frame.output import (
@@ -85,12 +86,11 @@ lazy from flowctl.services.repairs.selections import Listed, is_named
 lazy from flowctl.services.repairs.selections import newest as newest_failures
 lazy from flowctl.services.runs import run_calls
 
-app = command_app(cls=ListGroup)
+app = command_app(cls=ListGroup, scope=Scope.NETWORKS)
 replay_app = command_app()
 
-Names = Annotated[
-    list[str] | None,
-    typer.Argument(metavar="[CALL]...", help="IDs of calls.", autocompletion=complete_call),
+CallIds = Annotated[
+    list[str] | None, argument(Names.CALL, "[CALL]...", "IDs of calls.", complete_call)
 ]
 Every = Annotated[bool, typer.Option("--all", help="All failed calls that match the filters.")]
 Processor = Annotated[
@@ -98,19 +98,26 @@ Processor = Annotated[
     typer.Option(
         "--processor", help="Only calls of this processor.", autocompletion=complete_processor
     ),
+    Names.OBJECT,
+    Purpose.NARROWS,
 ]
 OfProcessor = Annotated[
     str,
-    typer.Argument(
-        metavar="[TASK|PROCESSOR]",
-        help="Only calls of this task or processor.",
-        autocompletion=complete_task_or_processor,
+    argument(
+        Names.OBJECT,
+        "[TASK|PROCESSOR]",
+        "Only calls of this task or processor.",
+        complete_task_or_processor,
     ),
 ]
 Type = Annotated[
-    str, typer.Option("--type", help="Only calls that raised this exception, such as KeyError.")
+    str,
+    typer.Option("--type", help="Only calls that raised this exception, such as KeyError."),
+    Purpose.NARROWS,
 ]
-Before = Annotated[str, typer.Option("--before", help="Only calls older than this, such as 7d.")]
+Before = Annotated[
+    str, typer.Option("--before", help="Only calls older than this, such as 7d."), Purpose.NARROWS
+]
 Input = Annotated[
     str | None,
     typer.Option(
@@ -137,7 +144,12 @@ TestRecipe = Annotated[
 ]
 
 
-@app.command(name="ls", epilog=("flowctl errors\nflowctl errors ls price --since 1h --full"))
+@app.command(
+    "ls",
+    Changes.NOTHING,
+    Prints.LISTING,
+    epilog="flowctl errors\nflowctl errors ls price --since 1h --full",
+)
 def ls(
     ctx: typer.Context,
     processor: OfProcessor = "",
@@ -216,8 +228,8 @@ def _refuse_unknown(control: Control, choice: Choice) -> None:
     empty_listing.check(control, "call", Selection(processor=choice.processor, calls=named))
 
 
-@app.command(name="show", epilog="flowctl errors show 3f9a1c")
-def show(ctx: typer.Context, names: Names = None) -> None:
+@app.command("show", Changes.NOTHING, epilog="flowctl errors show 3f9a1c")
+def show(ctx: typer.Context, names: CallIds = None) -> None:
     """Show the details of failed calls: traceback, input, output and retries."""
     session = session_of(ctx)
     if not names:
@@ -228,7 +240,9 @@ def show(ctx: typer.Context, names: Names = None) -> None:
 
 
 @app.command(
-    name="explain",
+    "explain",
+    Changes.NOTHING,
+    Prints.LISTING,
     epilog=(
         "flowctl errors explain price --since 1h\n"
         "flowctl errors explain --type KeyError --test tests/test_price.py"
@@ -281,14 +295,15 @@ def _show_explanations(
 
 
 @app.command(
-    name="retry",
+    "retry",
+    Changes.SELECTED,
     epilog=(
         "flowctl errors retry 3f9a1c --edit\nflowctl errors retry --ran-by shop/price@8 --since 1h"
     ),
 )
 def retry(
     ctx: typer.Context,
-    names: Names = None,
+    names: CallIds = None,
     of_runs: Annotated[
         bool, typer.Option("--run", help="Retry all failed calls in the runs of these IDs.")
     ] = False,
@@ -360,10 +375,10 @@ def _selection(control: Control, choice: Choice, *, of_runs: bool) -> Iterator[C
         yield Listed(list({call.id: call for call in failed}.values()), choice.filter)
 
 
-@app.command(name="rm", epilog="flowctl errors rm --before 7d")
+@app.command("rm", Changes.SELECTED, epilog="flowctl errors rm --before 7d")
 def rm(
     ctx: typer.Context,
-    names: Names = None,
+    names: CallIds = None,
     every: Every = False,
     processor: Processor = "",
     socket: OfTask = "",
@@ -393,17 +408,18 @@ def rm(
 
 
 @replay_app.command(
-    name="replay",
+    "replay",
+    Changes.SELECTED,
     epilog=(
         "flowctl replay 3f9a1c --input @order.json\nflowctl replay --ran-by shop/price@7 --dry-run"
     ),
 )
 def replay(
     ctx: typer.Context,
-    names: Names = None,
+    names: CallIds = None,
     input_: Input = None,
     text: Text = False,
-    edit: Edit = False,
+    edit: Annotated[Edit, UnusedWith("--dry-run")] = False,
     ran_by: RanBy = "",
     tag: Tagged = None,
     socket: OfTask = "",

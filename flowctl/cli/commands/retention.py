@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from flowctl.base.text.formatting import duration, first_of, plural, size
 from flowctl.cli.frame import given_network
+from flowctl.cli.frame.effects import Changes, Names, Prints, Purpose, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_table, warn_ignored
 from flowctl.cli.frame.output_filters import check_columns
@@ -33,9 +34,10 @@ _NOTABLE = 1024**2
 
 Kinds = Annotated[
     list[str] | None,
-    typer.Argument(
-        metavar="[KIND]...",
-        help="calls, events, samples (metrics), trash (purged messages), journal (changes), "
+    argument(
+        Names.KIND,
+        "[KIND]...",
+        "calls, events, samples (metrics), trash (purged messages), journal (changes), "
         "values (large values that nothing refers to), "
         "images (container images unused for two hours), "
         "caches (unused Python environments, checkouts and downloads on the hosts); default: all.",
@@ -43,7 +45,12 @@ Kinds = Annotated[
 ]
 
 
-@app.command(name="gc", epilog=("flowctl gc --dry-run\nflowctl gc --keep calls=14d"))
+@app.command(
+    "gc",
+    Changes.SELECTED,
+    Prints.LISTING,
+    epilog="flowctl gc --dry-run\nflowctl gc --keep calls=14d",
+)
 def gc(
     ctx: typer.Context,
     kinds: Kinds = None,
@@ -55,6 +62,7 @@ def gc(
             help="Use this age once instead of the configured one "
             "(without KIND: for calls and events).",
         ),
+        Purpose.NARROWS,
     ] = "",
     keep: Annotated[
         list[str] | None,
@@ -63,6 +71,7 @@ def gc(
             metavar="KIND=AGE",
             help="Set how long to keep a kind, such as calls=14d; KIND= restores the default.",
         ),
+        Purpose.KEYED,
     ] = None,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Show what would be removed, without removing it.")

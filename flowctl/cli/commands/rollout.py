@@ -5,6 +5,7 @@ from typing import Annotated
 import typer
 
 from flowctl.cli.frame.completion import complete_network
+from flowctl.cli.frame.effects import Changes, Names, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_sheet
 from flowctl.cli.frame.parameters import Timeout
@@ -21,16 +22,19 @@ app = command_app(group=True)
 
 Name = Annotated[
     str,
-    typer.Argument(
-        metavar="[NETWORK[@VERSION]]",
-        help="App, or its rollout such as shop@8 (default: the active or latest rollout).",
-        autocompletion=complete_network,
+    argument(
+        Names.NETWORK,
+        "[NETWORK[@VERSION]]",
+        "App, or its rollout such as shop@8 (default: the active or latest rollout).",
+        complete_network,
     ),
 ]
 Comment = Annotated[str, typer.Option("-m", "--comment", help="Reason, for the history.")]
 
 
-@app.command(name="status", epilog="flowctl rollout status shop\nflowctl rollout status --wait")
+@app.command(
+    "status", Changes.NOTHING, epilog="flowctl rollout status shop\nflowctl rollout status --wait"
+)
 def status(
     ctx: typer.Context,
     name: Name = "",
@@ -69,13 +73,15 @@ def status(
             rollouts.require_promotion([rollout], can_retry=can_retry)
 
 
-@app.command(name="promote", epilog='flowctl rollout promote shop -m "checked by hand"')
+@app.command(
+    "promote", Changes.SELECTED, epilog='flowctl rollout promote shop -m "checked by hand"'
+)
 def promote(ctx: typer.Context, name: Name = "", comment: Comment = "") -> None:
     """Give the new version all runs, without waiting for the verdict."""
     _end(ctx, name, RolloutState.PROMOTED, comment)
 
 
-@app.command(name="abort", epilog="flowctl rollout abort shop")
+@app.command("abort", Changes.SELECTED, epilog="flowctl rollout abort shop")
 def abort(ctx: typer.Context, name: Name = "", comment: Comment = "") -> None:
     """Withdraw the new version: the old one gets all runs again."""
     _end(ctx, name, RolloutState.WITHDRAWN, comment)

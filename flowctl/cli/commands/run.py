@@ -14,6 +14,7 @@ from flowctl.base.clock import within
 from flowctl.base.text.formatting import duration, one_line, plural, printable
 from flowctl.cli.frame import given_network
 from flowctl.cli.frame.completion import complete_call
+from flowctl.cli.frame.effects import Changes, Names, Purpose, UnusedWith, argument
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.interrupts import noted_interrupts
 from flowctl.cli.frame.lazy import command_app
@@ -49,9 +50,10 @@ app = command_app()
 
 RecipePlace = Annotated[
     str,
-    typer.Argument(
-        metavar="APP|RECIPE",
-        help="App such as shop.tasks:app, recipe file, folder with one, or - for stdin.",
+    argument(
+        Names.PATH,
+        "APP|RECIPE",
+        "App such as shop.tasks:app, recipe file, folder with one, or - for stdin.",
     ),
 ]
 Inputs = Annotated[
@@ -80,7 +82,8 @@ Recorded = Annotated[
 
 
 @app.command(
-    name="run",
+    "run",
+    Changes.SELECTED,
     epilog=(
         "flowctl run shop:app --input 'price={\"id\": 7}'\nflowctl run recipe.yaml --local --pdb"
     ),
@@ -93,10 +96,14 @@ def run(
     inputs: Inputs = None,
     slots: Slots = 0,
     here: Annotated[
-        bool, typer.Option("--here", help="Use FLOWCTL_HOME instead of a temporary folder.")
+        bool,
+        typer.Option("--here", help="Use FLOWCTL_HOME instead of a temporary folder."),
+        Purpose.ENABLES_CHANGE,
     ] = False,
     keep: Annotated[
-        bool, typer.Option("--keep", help="Keep the temporary folder after the run.")
+        bool,
+        typer.Option("--keep", help="Keep the temporary folder after the run."),
+        UnusedWith("--here"),
     ] = False,
     timeout: Timeout = "",
     local: Annotated[

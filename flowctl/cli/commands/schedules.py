@@ -10,6 +10,7 @@ from flowctl.base.text.formatting import plural
 from flowctl.cli.commands.queues import report_unserved
 from flowctl.cli.commands.show import list_kind
 from flowctl.cli.frame.completion import complete_socket
+from flowctl.cli.frame.effects import Changes, Names, Prints, Purpose, Scope, argument
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, is_for_programs, show_done
@@ -27,10 +28,11 @@ app = command_app(group=True)
 
 Name = Annotated[
     str,
-    typer.Argument(
-        metavar="TASK",
-        help="Task, such as report; report:KEY is one of its run-time schedules.",
-        autocompletion=complete_socket,
+    argument(
+        Names.OBJECT,
+        "TASK",
+        "Task, such as report; report:KEY is one of its run-time schedules.",
+        complete_socket,
     ),
 ]
 Again = Annotated[
@@ -46,7 +48,7 @@ FromStep = Annotated[
 ]
 
 
-@app.command(name="ls", epilog="flowctl schedule ls")
+@app.command("ls", Changes.NOTHING, Prints.LISTING, Scope.NETWORKS, epilog="flowctl schedule ls")
 def ls(ctx: typer.Context) -> None:
     """List schedules with their next run."""
     session = session_of(ctx)
@@ -55,7 +57,8 @@ def ls(ctx: typer.Context) -> None:
 
 
 @app.command(
-    name="set",
+    "set",
+    Changes.SELECTED,
     epilog=(
         "flowctl schedule set price.refresh '*/5 * * * *'\n"
         "flowctl schedule set price.refresh --every 10m"
@@ -65,7 +68,7 @@ def set_(
     ctx: typer.Context,
     socket: Name,
     cron: Annotated[
-        str, typer.Argument(metavar="[CRON]", help='Cron expression, such as "*/5 * * * *".')
+        str, argument(Names.VALUE, "[CRON]", 'Cron expression, such as "*/5 * * * *".')
     ] = "",
     every: Annotated[
         str, typer.Option("-i", "--every", help="Call the task at this interval, such as 5m.")
@@ -111,7 +114,7 @@ def set_(
         _report(session.flags, row.full_name, row.outlook)
 
 
-@app.command(name="rm", epilog="flowctl schedule rm price.refresh")
+@app.command("rm", Changes.SELECTED, epilog="flowctl schedule rm price.refresh")
 def rm(ctx: typer.Context, socket: Name, yes: Yes = False) -> None:
     """Remove a schedule; `'TASK:*'` removes all run-time schedules of a task, after a prompt."""
     session = session_of(ctx)
@@ -126,13 +129,13 @@ def rm(ctx: typer.Context, socket: Name, yes: Yes = False) -> None:
         _report(session.flags, name, f"schedule of {name} removed")
 
 
-@app.command(name="pause", epilog="flowctl schedule pause price.refresh")
+@app.command("pause", Changes.SELECTED, epilog="flowctl schedule pause price.refresh")
 def pause(ctx: typer.Context, socket: Name) -> None:
     """Pause a schedule and its backfills; runs that have not started are cancelled."""
     _pause(ctx, socket, paused=True)
 
 
-@app.command(name="resume", epilog="flowctl schedule resume price.refresh")
+@app.command("resume", Changes.SELECTED, epilog="flowctl schedule resume price.refresh")
 def resume(ctx: typer.Context, socket: Name) -> None:
     """Resume a paused schedule."""
     _pause(ctx, socket, paused=False)
@@ -155,7 +158,7 @@ def _names_all(address: str) -> bool:
     return schedules.has_key(address) and address.partition(":")[2] == ALL_KEYS
 
 
-@app.command(name="fire", epilog="flowctl schedule fire price.refresh")
+@app.command("fire", Changes.NEW, epilog="flowctl schedule fire price.refresh")
 def fire(ctx: typer.Context, socket: Name) -> None:
     """Call a task now with the payload of its schedule, or for its last complete period."""
     session = session_of(ctx)
@@ -166,7 +169,8 @@ def fire(ctx: typer.Context, socket: Name) -> None:
 
 
 @app.command(
-    name="backfill",
+    "backfill",
+    Changes.NEW,
     epilog=(
         "flowctl schedule backfill price.refresh --from 2026-11-01 --to 2026-11-30\n"
         "flowctl schedule backfill daily --from 2026-12-10 --again --from-step clean"
@@ -181,9 +185,13 @@ def backfill(
             "--from",
             help="First period or due time, such as 2026-11-01, 2026-11-01T14:00 or 3d (ago).",
         ),
+        Purpose.SELECTS,
+        Purpose.ENABLES_CHANGE,
     ] = "",
     end: Annotated[
-        str, typer.Option("--to", help="Last period or due time, included (default: the latest).")
+        str,
+        typer.Option("--to", help="Last period or due time, included (default: the latest)."),
+        Purpose.SELECTS,
     ] = "",
     at_once: Annotated[
         int | None,
@@ -199,11 +207,17 @@ def backfill(
         bool, typer.Option("--dry-run", help="Show what would run, and change nothing.")
     ] = False,
     pause: Annotated[
-        bool, typer.Option("--pause", help="Start no further runs of the task's backfills.")
+        bool,
+        typer.Option("--pause", help="Start no further runs of the task's backfills."),
+        Purpose.ENABLES_CHANGE,
     ] = False,
-    resume: Annotated[bool, typer.Option("--resume", help="Continue its backfills.")] = False,
+    resume: Annotated[
+        bool, typer.Option("--resume", help="Continue its backfills."), Purpose.ENABLES_CHANGE
+    ] = False,
     cancel: Annotated[
-        bool, typer.Option("--cancel", help="End its backfills; open runs continue.")
+        bool,
+        typer.Option("--cancel", help="End its backfills; open runs continue."),
+        Purpose.ENABLES_CHANGE,
     ] = False,
     yes: Yes = False,
 ) -> None:

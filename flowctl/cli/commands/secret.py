@@ -6,6 +6,7 @@ import typer
 
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.cli.frame.batch import for_each
+from flowctl.cli.frame.effects import Changes, Names, Prints, Scope, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_table
 from flowctl.cli.frame.parameters import Timeout, Wait
@@ -24,12 +25,13 @@ _NAME = "[NETWORK/]NAME"
 
 
 @app.command(
-    name="set",
+    "set",
+    Changes.SELECTED,
     epilog="flowctl secret set shop/stripe-key\nflowctl secret set shop/stripe-key < key.txt",
 )
 def set_(
     ctx: typer.Context,
-    name: Annotated[str, typer.Argument(metavar=_NAME, help="Name of the secret.")],
+    name: Annotated[str, argument(Names.OBJECT, _NAME, "Name of the secret.")],
     wait: Wait = False,
     timeout: Timeout = "",
 ) -> None:
@@ -63,7 +65,7 @@ def set_(
             print_message(session.flags, outcome)
 
 
-@app.command(name="ls", epilog="flowctl secret ls")
+@app.command("ls", Changes.NOTHING, Prints.LISTING, Scope.NETWORKS, epilog="flowctl secret ls")
 def ls(ctx: typer.Context) -> None:
     """List the names of secrets and the processors that use them; values are never shown."""
     session = session_of(ctx)
@@ -72,10 +74,10 @@ def ls(ctx: typer.Context) -> None:
         show_table(wording.table(control, table), session.flags)
 
 
-@app.command(name="rm", epilog="flowctl secret rm shop/stripe-key")
+@app.command("rm", Changes.SELECTED, epilog="flowctl secret rm shop/stripe-key")
 def rm(
     ctx: typer.Context,
-    names: Annotated[list[str], typer.Argument(metavar=f"{_NAME}...", help="Names of secrets.")],
+    names: Annotated[list[str], argument(Names.OBJECT, f"{_NAME}...", "Names of secrets.")],
     force: Annotated[
         bool,
         typer.Option(
@@ -96,7 +98,7 @@ def rm(
         for_each(names, delete)
 
 
-@app.command(name="new-key", epilog="flowctl secret new-key")
+@app.command("new-key", Changes.NEW, scope=Scope.CLUSTER, epilog="flowctl secret new-key")
 def new_key(ctx: typer.Context) -> None:
     """Create the key that encrypts secrets from now on, and store it on this machine.
 
@@ -111,7 +113,7 @@ def new_key(ctx: typer.Context) -> None:
     show_done(session.flags, "secret-key", key.id, f"key {key.id} added to {file}", {"file": file})
 
 
-@app.command(name="reencrypt", epilog="flowctl secret reencrypt")
+@app.command("reencrypt", Changes.NEW, scope=Scope.CLUSTER, epilog="flowctl secret reencrypt")
 def reencrypt(ctx: typer.Context) -> None:
     """Encrypt all values with the newest key, so that older keys can be removed.
 

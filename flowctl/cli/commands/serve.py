@@ -10,6 +10,7 @@ import typer
 from flowctl.base.daemons import log, systemd
 from flowctl.base.system import platforms
 from flowctl.base.system.polling import poll
+from flowctl.cli.frame.effects import Changes, Prints
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, is_unencrypted
 from flowctl.cli.frame.output import print_message
@@ -69,7 +70,9 @@ def _origin(text: str) -> str:
 
 
 @app.command(
-    name="serve",
+    "serve",
+    Changes.NOTHING,
+    Prints.TEXT,
     epilog="flowctl serve\nflowctl serve --host 0.0.0.0 --certificate cert.pem --key key.pem",
 )
 def serve(

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from flowctl.base.config import toml_source
 from flowctl.cli.frame.batch import for_each
+from flowctl.cli.frame.effects import Changes, Names, Prints, Purpose, Scope
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
@@ -40,6 +41,7 @@ from flowctl.output.render.basics.layouts import Layouts, layouts_of
 from flowctl.output.render.basics.table import Table
 from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
+lazy from flowctl.cli.frame import given_network
 lazy from flowctl.model.calls.call_queries import CallFilter
 lazy from flowctl.output.presenters import empty_listing
 lazy from flowctl.output.render.networks import network_tree
@@ -80,15 +82,22 @@ Waits = Annotated[
         "event, join or queue, or are a kept event: kept (repeatable).",
     ),
 ]
-Before = Annotated[str, typer.Option("--before", help="calls, runs: only older ones, such as 1h.")]
-Run = Annotated[str, typer.Option("-t", "--run", help="calls: only those of this run.")]
+Before = Annotated[
+    str, typer.Option("--before", help="calls, runs: only older ones, such as 1h."), Purpose.NARROWS
+]
+Run = Annotated[str, typer.Option("-t", "--run", help="calls: only those of this run."), Names.CALL]
 InputText = Annotated[
     str,
     typer.Option(
         "--input", metavar="TEXT", help="calls: only recent ones whose input contains this text."
     ),
 ]
-Processor = Annotated[str, typer.Option("--processor", help="Only objects of this processor.")]
+Processor = Annotated[
+    str,
+    typer.Option("--processor", help="Only objects of this processor."),
+    Names.OBJECT,
+    Purpose.NARROWS,
+]
 All = Annotated[
     bool, typer.Option("--all", help="queues: include the trash and empty dead-letter queues.")
 ]
@@ -113,7 +122,10 @@ _MORE_ROWS = {
 
 
 @ls_app.command(
-    name="ls",
+    "ls",
+    Changes.NOTHING,
+    Prints.LISTING,
+    Scope.NETWORKS,
     epilog=(
         "flowctl ls runs --waits approval\n"
         "flowctl ls calls --status failed --since 1h --tag country=CH"
@@ -142,7 +154,7 @@ def ls(
 ) -> None:
     """List apps, tasks, runs, calls or other objects; `ls app NAME` draws an app as a tree."""
     session = session_of(ctx)
-    targets = address(what)
+    targets = _listed(session, what)
     for kind in {kind for kind, name in targets if not name}:
         _check_options(ctx, kind)
     if all(name for _, name in targets):
@@ -179,6 +191,14 @@ def ls(
                 list_kind(session, control, kind, selection, is_page=is_page)
 
         _for_each_target(session, targets, show_target)
+
+
+def _listed(session: Session, what: list[str]) -> list[tuple[str, str]]:
+    """Return the kinds and names to list; `-n` does not limit the list of networks."""
+    targets = address(what)
+    if session.flags.network and targets == [("network", "")]:
+        given_network.ignore(session, "on networks")
+    return targets
 
 
 def _selected(
@@ -364,7 +384,9 @@ def _tree(session: Session, control: Control, name: str) -> None:
         show_object("network", flow_views.document_of(topology, shown), session.flags, [name])
 
 
-@show_app.command(name="show", epilog=("flowctl show task price\nflowctl show agent/host1 -o yaml"))
+@show_app.command(
+    "show", Changes.NOTHING, epilog="flowctl show task price\nflowctl show agent/host1 -o yaml"
+)
 def show(ctx: typer.Context, what: Targets) -> None:
     """Show the details of one or more objects."""
     session = session_of(ctx)
@@ -385,11 +407,16 @@ def show(ctx: typer.Context, what: Targets) -> None:
         _for_each_target(session, targets, show_target)
 
 
-@get_app.command(name="get", epilog=("flowctl get processors\nflowctl get processor price"))
+@get_app.command(
+    "get",
+    Changes.NOTHING,
+    Prints.LISTING,
+    epilog="flowctl get processors\nflowctl get processor price",
+)
 def get(ctx: typer.Context, what: Targets, follow: Watch = False) -> None:
     """List objects of a kind, or show the named ones."""
     session = session_of(ctx)
-    targets = address(what)
+    targets = _listed(session, what)
     if all(name for _, name in targets):
         warn_ignored(session.flags, {"--watch": follow}, _ON_NAMED)
     with session.control() as control:

@@ -4,20 +4,21 @@ from typing import Annotated
 
 import typer
 
+from flowctl.cli.frame.effects import Changes, Names, Prints, Scope, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_table
 from flowctl.cli.frame.session import session_of
 from flowctl.output.render.cluster.retention import stores_table
 lazy from flowctl.services.values import configuration
 
-app = command_app(group=True)
+app = command_app(group=True, scope=Scope.CLUSTER)
 _NO_CREDENTIALS = (
     "warning: no credentials are stored, since these are temporary or from a profile or role; "
     "each host needs its own, or its calls with large values wait"
 )
 
 
-@app.command(name="ls", epilog="flowctl store ls")
+@app.command("ls", Changes.NOTHING, Prints.LISTING, epilog="flowctl store ls")
 def ls(ctx: typer.Context) -> None:
     """List the store that gets large values, and earlier ones that still have some."""
     session = session_of(ctx)
@@ -26,17 +27,21 @@ def ls(ctx: typer.Context) -> None:
 
 
 @app.command(
-    name="set",
-    epilog="flowctl store set /mnt/shared/values\n"
-    "flowctl store set 's3://bucket/flowctl?endpoint=https://minio.example.com'",
+    "set",
+    Changes.ALL,
+    epilog=(
+        "flowctl store set /mnt/shared/values\n"
+        "flowctl store set 's3://bucket/flowctl?endpoint=https://minio.example.com'"
+    ),
 )
 def set_store(
     ctx: typer.Context,
     store: Annotated[
         str,
-        typer.Argument(
-            metavar="STORE",
-            help="A directory that all hosts have at this path; "
+        argument(
+            Names.VALUE,
+            "STORE",
+            "A directory that all hosts have at this path; "
             "s3://BUCKET/PREFIX, with the options endpoint and region; database; "
             "or default (the home directory if embedded, else the database).",
         ),

@@ -6,6 +6,7 @@ import typer
 
 from flowctl.base.clock import SystemClock
 from flowctl.cli.commands.show import list_kind
+from flowctl.cli.frame.effects import Changes, Names, PathIf, Prints, Purpose, Scope, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
     emit,
@@ -24,12 +25,14 @@ lazy from flowctl.services.networks import tasks
 app = command_app(group=True)
 
 Name = Annotated[
-    str, typer.Argument(metavar="PROCESSOR.FUNCTION", help="Task, the function of a socket.")
+    str, argument(Names.OBJECT, "PROCESSOR.FUNCTION", "Task, the function of a socket.")
 ]
-Reset = Annotated[bool, typer.Option("--reset", help="Restore the original code.")]
+Reset = Annotated[
+    bool, typer.Option("--reset", help="Restore the original code."), Purpose.ENABLES_CHANGE
+]
 
 
-@app.command(name="ls", epilog="flowctl task ls")
+@app.command("ls", Changes.NOTHING, Prints.LISTING, Scope.NETWORKS, epilog="flowctl task ls")
 def ls(ctx: typer.Context) -> None:
     """List tasks, as reported by workers."""
     session = session_of(ctx)
@@ -37,18 +40,25 @@ def ls(ctx: typer.Context) -> None:
         list_kind(session, control, "task")
 
 
+def _is_file(place: str) -> bool:
+    return place.partition(":")[0].endswith(".py")
+
+
 @app.command(
-    name="functions", epilog=("flowctl task functions shop.py\nflowctl task functions price")
+    "functions",
+    Changes.NOTHING,
+    Prints.LISTING,
+    epilog="flowctl task functions shop.py\nflowctl task functions price",
 )
 def functions(
     ctx: typer.Context,
     place: Annotated[
-        str, typer.Argument(metavar="FILE.py|PROCESSOR|SOCKET", help="Module to read.")
+        str, argument(Names.OBJECT, "FILE.py|PROCESSOR|SOCKET", "Module to read."), PathIf(_is_file)
     ],
 ) -> None:
     """List the functions of a module with their parameters, without importing it."""
     session = session_of(ctx)
-    if place.partition(":")[0].endswith(".py"):
+    if _is_file(place):
         warn_ignored(session.flags, {"-n": session.flags.network}, "on a file")
         show_table(view(tasks.in_file(place), SystemClock().now()), session.flags)
         return
@@ -57,8 +67,9 @@ def functions(
 
 
 @app.command(
-    name="code",
-    epilog=("flowctl task code price.total\nflowctl task code price.total --set total.py"),
+    "code",
+    Changes.SELECTED,
+    epilog="flowctl task code price.total\nflowctl task code price.total --set total.py",
 )
 def code(
     ctx: typer.Context,
@@ -68,6 +79,7 @@ def code(
         typer.Option(
             "--set", metavar="FILE|-", help="Override the code with this file; - reads stdin."
         ),
+        Purpose.ENABLES_CHANGE,
     ] = "",
     reset: Reset = False,
 ) -> None:
@@ -92,7 +104,7 @@ def code(
     show_done(session.flags, "task", task.name, f"task {task.name} {outcome}", {})
 
 
-@app.command(name="edit", epilog="flowctl task edit price.total")
+@app.command("edit", Changes.SELECTED, epilog="flowctl task edit price.total")
 def edit(ctx: typer.Context, name: Name) -> None:
     """Override the code of a task in $EDITOR; the source file is not changed."""
     session = session_of(ctx)

@@ -7,6 +7,7 @@ import typer
 
 from flowctl.cli.frame import given_network
 from flowctl.cli.frame.batch import for_each
+from flowctl.cli.frame.effects import Changes, Names, Prints, Scope, argument
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, print_message, show_document, show_done, show_table
@@ -19,7 +20,7 @@ from flowctl.output.render.cluster.access import tokens as tokens_view
 from flowctl.recipe.syntax.times import seconds
 lazy from flowctl.services.access import tokens
 
-app = command_app(group=True)
+app = command_app(group=True, scope=Scope.CLUSTER)
 
 
 class TokenRole(StrEnum):
@@ -36,13 +37,17 @@ class TokenRole(StrEnum):
 
 
 @app.command(
-    name="add",
-    epilog="flowctl token add webshop --role application --app shop --expires 90d\n"
-    "flowctl token add checkout --task shop/price",
+    "add",
+    Changes.NEW,
+    scope=Scope.LOGIN,
+    epilog=(
+        "flowctl token add webshop --role application --app shop --expires 90d\n"
+        "flowctl token add checkout --task shop/price"
+    ),
 )
 def add(
     ctx: typer.Context,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the program or person.")],
+    name: Annotated[str, argument(Names.VALUE, "NAME", "Name of the program or person.")],
     role: Annotated[
         TokenRole | None,
         typer.Option(
@@ -80,10 +85,7 @@ def add(
         show_document(document, session.flags)
 
 
-@app.command(
-    name="ls",
-    epilog="flowctl token ls",
-)
+@app.command("ls", Changes.NOTHING, Prints.LISTING, epilog="flowctl token ls")
 def ls(ctx: typer.Context) -> None:
     """List the tokens."""
     session = session_of(ctx)
@@ -92,13 +94,10 @@ def ls(ctx: typer.Context) -> None:
         show_table(wording.table(control, table), session.flags)
 
 
-@app.command(
-    name="rm",
-    epilog="flowctl token rm webshop",
-)
+@app.command("rm", Changes.SELECTED, epilog="flowctl token rm webshop")
 def rm(
     ctx: typer.Context,
-    names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names of tokens.")],
+    names: Annotated[list[str], argument(Names.VALUE, "NAME...", "Names of tokens.")],
 ) -> None:
     """Delete tokens; requests with them are refused at once."""
     session = session_of(ctx)

@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from flowctl.cli.frame.completion import complete_call
+from flowctl.cli.frame.effects import Changes, Names, UnusedWithout, argument
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
@@ -45,14 +46,13 @@ lazy from flowctl.services.waits import waits
 app = command_app()
 
 
-@app.command(name="trace", epilog="flowctl trace 3f9a1c\nflowctl trace --tag order=4711")
+@app.command(
+    "trace", Changes.NOTHING, epilog="flowctl trace 3f9a1c\nflowctl trace --tag order=4711"
+)
 def trace(
     ctx: typer.Context,
     name: Annotated[
-        str,
-        typer.Argument(
-            metavar="[RUN|CALL]", help="ID of a run or call.", autocompletion=complete_call
-        ),
+        str, argument(Names.CALL, "[RUN|CALL]", "ID of a run or call.", complete_call)
     ] = "",
     ascii_only: Annotated[bool, typer.Option("--ascii", help="Use only ASCII characters.")] = False,
     tag: Tagged = None,
@@ -60,6 +60,7 @@ def trace(
     limit: Annotated[
         int,
         typer.Option("--limit", min=1, max=1000, help="With --tag or --ran-by: number of runs."),
+        UnusedWithout("--tag", "--ran-by"),
     ] = 10,
     show_all: Annotated[
         bool, typer.Option("--all", help="Show a line for each call, as in a pipe.")

@@ -10,6 +10,7 @@ from flowctl.base import exit_codes
 from flowctl.base.text.formatting import plural
 from flowctl.cli.commands.run import Inputs, RecipePlace, Recorded, given_inputs, one_recipe
 from flowctl.cli.frame import given_network
+from flowctl.cli.frame.effects import Changes
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
@@ -41,7 +42,8 @@ TimeLimit = Annotated[
 
 
 @app.command(
-    name="try",
+    "try",
+    Changes.NOTHING,
     epilog=(
         "flowctl try shop:app --input 'price={\"id\": 7}'\n"
         "flowctl try recipe.yaml --from 8765c57f18fd"

@@ -17,6 +17,7 @@ from typing import Annotated, Any
 import typer
 
 from flowctl.base.system import platforms, terminal
+from flowctl.cli.frame.effects import Changes, Names, Prints, Scope, UnusedWith, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, refuse_unencrypted
 from flowctl.cli.frame.output import emit, emit_styled, is_given, print_message, warn_ignored
@@ -70,8 +71,8 @@ Bell = Annotated[
 ]
 AppOrRecipe = Annotated[
     str,
-    typer.Argument(
-        metavar="[APP|RECIPE]", help="module:app or a recipe file (default: that of the project)."
+    argument(
+        Names.PATH, "[APP|RECIPE]", "module:app or a recipe file (default: that of the project)."
     ),
 ]
 Mouse = Annotated[bool, typer.Option("--mouse/--no-mouse", help="Enable the mouse.")]
@@ -105,7 +106,9 @@ class _Endpoint:
 
 
 @app.command(
-    name="ui",
+    "ui",
+    Changes.NOTHING,
+    Prints.TEXT,
     epilog=(
         "flowctl ui\n"
         "flowctl ui --serve --host 0.0.0.0 --port 8443 --certificate cert.pem --key key.pem"
@@ -191,7 +194,7 @@ def _served_options(
     return options
 
 
-@demo_app.command(name="demo", epilog="flowctl demo")
+@demo_app.command("demo", Changes.NOTHING, Prints.TEXT, Scope.CLUSTER, epilog="flowctl demo")
 def demo(ctx: typer.Context, theme: Theme = "") -> None:
     """Explore a running example in the cockpit, with a tour of one minute.
 
@@ -210,7 +213,12 @@ def demo(ctx: typer.Context, theme: Theme = "") -> None:
     print_message(session.flags, "next: flowctl init writes a project of your own")
 
 
-@dev_app.command(name="dev", epilog="flowctl dev\nflowctl dev --celery proj --log")
+@dev_app.command(
+    "dev",
+    Changes.NOTHING,
+    scope=Scope.CLUSTER,
+    epilog="flowctl dev\nflowctl dev --celery proj --log",
+)
 def dev(
     ctx: typer.Context,
     recipe: AppOrRecipe = "",
@@ -221,7 +229,7 @@ def dev(
     log: Annotated[
         bool, typer.Option("--log", help="Print the log instead of opening the cockpit.")
     ] = False,
-    theme: Theme = "",
+    theme: Annotated[Theme, UnusedWith("--log")] = "",
 ) -> None:
     """Run a project in a private instance, and apply each saved change.
 

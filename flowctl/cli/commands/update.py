@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from flowctl.cli.commands.recipe import warn
 from flowctl.cli.frame.completion import complete_processor, complete_socket
+from flowctl.cli.frame.effects import Changes, Names, UnusedWithout, argument
 from flowctl.cli.frame.kinds import KindGroup
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.options import (
@@ -52,15 +53,13 @@ app = command_app(cls=KindGroup)
 
 Maybe = str | None
 Processor = Annotated[
-    str,
-    typer.Argument(
-        metavar="NAME", help="Name of the processor.", autocompletion=complete_processor
-    ),
+    str, argument(Names.OBJECT, "NAME", "Name of the processor.", complete_processor)
 ]
 
 
 @app.command(
-    name="processor",
+    "processor",
+    Changes.SELECTED,
     epilog=(
         "flowctl update processor price --timeout 30s --retries 3\n"
         "flowctl update processor price --env LEVEL=debug --wait"
@@ -91,6 +90,7 @@ def processor(
             metavar="TIME",
             help="Maximum time for --wait (default: no limit); --timeout is that of each call.",
         ),
+        UnusedWithout("--wait"),
     ] = "",
     **given: Any,
 ) -> None:
@@ -144,7 +144,8 @@ def _with_source(
 
 
 @app.command(
-    name="socket",
+    "socket",
+    Changes.SELECTED,
     epilog=(
         "flowctl update socket price.refresh --interval 10m\n"
         "flowctl update socket tasks.receive --new-address"
@@ -156,10 +157,7 @@ def _with_source(
 )
 def socket(
     ctx: typer.Context,
-    name: Annotated[
-        str,
-        typer.Argument(metavar="NAME", help="Name of the socket.", autocompletion=complete_socket),
-    ],
+    name: Annotated[str, argument(Names.OBJECT, "NAME", "Name of the socket.", complete_socket)],
     cron: Cron = "",
     interval: Interval = "",
     unscheduled: Annotated[
@@ -215,12 +213,14 @@ def _replace_address(session: Session, control: Control, socket: Socket, *, yes:
 
 
 @app.command(
-    name="plug", epilog="flowctl update plug parse.order-price.total --target price.subtotal"
+    "plug",
+    Changes.SELECTED,
+    epilog="flowctl update plug parse.order-price.total --target price.subtotal",
 )
 @field_options(PlugSpec, "argument route gather on_failure name force")
 def plug(
     ctx: typer.Context,
-    plug_name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the plug.")],
+    plug_name: Annotated[str, argument(Names.OBJECT, "NAME", "Name of the plug.")],
     force: Annotated[
         bool, typer.Option("--force", help="Continue even if messages remain in the old queue.")
     ] = False,
@@ -238,13 +238,14 @@ def plug(
 
 
 @app.command(
-    name="task",
-    epilog=("flowctl update task price.total < total.py\nflowctl update task price.total --reset"),
+    "task",
+    Changes.SELECTED,
+    epilog="flowctl update task price.total < total.py\nflowctl update task price.total --reset",
 )
 def task(
     ctx: typer.Context,
     name: Annotated[
-        str, typer.Argument(metavar="PROCESSOR.FUNCTION", help="Task, the function of a socket.")
+        str, argument(Names.OBJECT, "PROCESSOR.FUNCTION", "Task, the function of a socket.")
     ],
     reset: Annotated[bool, typer.Option("--reset", help="Restore the original code.")] = False,
 ) -> None:

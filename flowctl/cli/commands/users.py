@@ -14,6 +14,7 @@ from flowctl.base.config.settings import redact
 from flowctl.cli.frame import given_network
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_account
+from flowctl.cli.frame.effects import Changes, Names, Prints, Scope, argument
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.management import Management, management_address
@@ -35,7 +36,7 @@ from flowctl.output.render.cluster import access as views
 from flowctl.services.control import Control
 lazy from flowctl.services.access import account_files, accounts, callers, contexts, shared_broker
 
-app = command_app(group=True)
+app = command_app(group=True, scope=Scope.CLUSTER)
 whoami_app = command_app()
 
 
@@ -46,10 +47,7 @@ class Payloads(StrEnum):
     HIDDEN = "hidden"
 
 
-Name = Annotated[
-    str,
-    typer.Argument(metavar="NAME", help="Name of the account.", autocompletion=complete_account),
-]
+Name = Annotated[str, argument(Names.VALUE, "NAME", "Name of the account.", complete_account)]
 Grant = Annotated[
     list[Right] | None, typer.Option("--grant", help="Add a right that the role lacks.")
 ]
@@ -63,7 +61,9 @@ Out = Annotated[
 
 
 @app.command(
-    name="add",
+    "add",
+    Changes.NEW,
+    scope=Scope.LOGIN,
     epilog=(
         "flowctl user add ana --role operator --app shop\n"
         "flowctl user add host7 --role agent --out host7.env"
@@ -71,7 +71,7 @@ Out = Annotated[
 )
 def add(
     ctx: typer.Context,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the person or program.")],
+    name: Annotated[str, argument(Names.VALUE, "NAME", "Name of the person or program.")],
     role: Annotated[
         Role | None,
         typer.Option(
@@ -120,7 +120,7 @@ def add(
         _warn_if_shared(session, control, account, management)
 
 
-@app.command(name="ls", epilog="flowctl user ls")
+@app.command("ls", Changes.NOTHING, Prints.LISTING, epilog="flowctl user ls")
 def ls(ctx: typer.Context) -> None:
     """List the accounts."""
     session = session_of(ctx)
@@ -130,7 +130,7 @@ def ls(ctx: typer.Context) -> None:
         show_table(wording.table(control, table), session.flags)
 
 
-@app.command(name="show", epilog="flowctl user show ana")
+@app.command("show", Changes.NOTHING, epilog="flowctl user show ana")
 def show(ctx: typer.Context, name: Name) -> None:
     """Show the role, networks and rights of an account."""
     session = session_of(ctx)
@@ -140,7 +140,9 @@ def show(ctx: typer.Context, name: Name) -> None:
 
 
 @app.command(
-    name="update",
+    "update",
+    Changes.SELECTED,
+    scope=Scope.LOGIN,
     epilog=(
         "flowctl user update ana --role developer\n"
         "flowctl user update ana --app shop,orders --payloads hidden"
@@ -201,7 +203,7 @@ def update(
         )
 
 
-@app.command(name="passwd", epilog="flowctl user passwd ana")
+@app.command("passwd", Changes.SELECTED, epilog="flowctl user passwd ana")
 def passwd(ctx: typer.Context, name: Name, out: Out = "", management: Management = "") -> None:
     """Replace the password of an account, and print its new context once."""
     session = session_of(ctx)
@@ -212,15 +214,12 @@ def passwd(ctx: typer.Context, name: Name, out: Out = "", management: Management
     _hand_over(session, account, context, out, "import --replace")
 
 
-@app.command(name="rm", epilog="flowctl user rm ana", hidden=True)
-@app.command(name="delete", epilog="flowctl user delete ana")
+@app.command("rm", Changes.SELECTED, epilog="flowctl user rm ana", hidden=True)
+@app.command("delete", Changes.SELECTED, epilog="flowctl user delete ana")
 def delete(
     ctx: typer.Context,
     names: Annotated[
-        list[str],
-        typer.Argument(
-            metavar="NAME...", help="Names of accounts.", autocompletion=complete_account
-        ),
+        list[str], argument(Names.VALUE, "NAME...", "Names of accounts.", complete_account)
     ],
     yes: Yes = False,
     management: Management = "",
@@ -238,7 +237,7 @@ def delete(
         for_each(names, delete_account)
 
 
-@whoami_app.command(name="whoami", epilog="flowctl whoami")
+@whoami_app.command("whoami", Changes.NOTHING, scope=Scope.CLUSTER, epilog="flowctl whoami")
 def whoami(ctx: typer.Context) -> None:
     """Show your account with its role, networks and rights, and the context in use."""
     session = session_of(ctx)

@@ -6,6 +6,7 @@ import typer
 
 from flowctl.cli.commands.recipe import Comment, Force, carry_out, confirm, show_plans
 from flowctl.cli.frame.completion import complete_network, complete_version
+from flowctl.cli.frame.effects import Changes, Names, Prints, UnusedWith, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import is_whole, show_pages, show_table
 from flowctl.cli.frame.output_filters import row_filter
@@ -26,16 +27,20 @@ restore_app = command_app()
 
 
 @versions_app.command(
-    name="versions", epilog="flowctl versions shop\nflowctl versions shop/price --limit 100"
+    "versions",
+    Changes.NOTHING,
+    Prints.LISTING,
+    epilog="flowctl versions shop\nflowctl versions shop/price --limit 100",
 )
 def versions(
     ctx: typer.Context,
     name: Annotated[
         str,
-        typer.Argument(
-            metavar="[APP[/PROCESSOR]]",
-            help="App, or processor such as shop/tasks (default: the only app).",
-            autocompletion=complete_network,
+        argument(
+            Names.NETWORK,
+            "[APP[/PROCESSOR]]",
+            "App, or processor such as shop/tasks (default: the only app).",
+            complete_network,
         ),
     ] = "",
     limit: Annotated[
@@ -70,28 +75,27 @@ def versions(
 
 
 @restore_app.command(
-    name="restore",
+    "restore",
+    Changes.SELECTED,
     epilog="flowctl restore shop@12 --wait\nflowctl restore shop/price@12 --dry-run",
 )
 def restore(
     ctx: typer.Context,
     version: Annotated[
         str,
-        typer.Argument(
-            metavar="VERSION",
-            help="Version, such as shop@12 or shop/price@12.",
-            autocompletion=complete_version,
+        argument(
+            Names.NETWORK, "VERSION", "Version, such as shop@12 or shop/price@12.", complete_version
         ),
     ],
-    comment: Comment = "",
+    comment: Annotated[Comment, UnusedWith("--dry-run")] = "",
     dry_run: Annotated[
         bool,
         typer.Option("--dry-run", help="Show what would be changed, without doing it."),
     ] = False,
     force: Force = False,
     yes: Yes = False,
-    wait: Wait = False,
-    timeout: Timeout = "",
+    wait: Annotated[Wait, UnusedWith("--dry-run")] = False,
+    timeout: Annotated[Timeout, UnusedWith("--dry-run")] = "",
 ) -> None:
     """Make an earlier version of an app or processor current again.
 

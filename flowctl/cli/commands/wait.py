@@ -9,6 +9,7 @@ import typer
 
 from flowctl.base import exit_codes
 from flowctl.base.text.formatting import one_line, plural
+from flowctl.cli.frame.effects import Changes
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, warn_ignored
 from flowctl.cli.frame.parameters import Targets, Timeout
@@ -43,7 +44,8 @@ CONDITIONS = ("ready", "exists", "deleted", "empty", "depth<N", "done")
 
 
 @app.command(
-    name="wait",
+    "wait",
+    Changes.NOTHING,
     epilog=(
         "flowctl wait run 3f9a1c 77b0e2 --exit-code --timeout 5m\n"
         "flowctl wait queue price.total --for 'depth<100'"

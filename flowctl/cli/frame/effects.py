@@ -1,11 +1,17 @@
-"""What each command changes and prints, and so which global options can take effect on it.
+"""The terms in which a command declares its effect, and the meaning of its parameters.
 
-`given_options` enforces this table, and `tests/unit/cli/test_cli_option_effects.py` compares it
-with what the commands do.
+`app.command` takes the effect. A parameter has *marks* in its `Annotated` type: `Names`, `Purpose`,
+`UnusedWith` and `UnusedWithout`. `given_options` enforces these declarations, and
+`tests/unit/cli/test_cli_option_effects.py` compares them with what the commands do.
 """
 
+import inspect
+from collections.abc import Callable
 from enum import Enum, auto
-from typing import NamedTuple
+from functools import cache
+from typing import Any, NamedTuple, get_args
+
+import typer
 
 
 class Changes(Enum):
@@ -20,16 +26,6 @@ class Changes(Enum):
     """Something that all networks depend on."""
 
 
-class Network(Enum):
-    """What `-n` means to a command."""
-
-    SELECTS = auto()
-    """It limits the command, except for objects that are given by their full names or IDs."""
-    VALUE = auto()
-    """The command stores it, as the networks of a token."""
-    UNUSED = auto()
-
-
 class Prints(Enum):
     """The most that a command prints; some forms of the command may print less."""
 
@@ -40,170 +36,119 @@ class Prints(Enum):
     TEXT = auto()
 
 
+class Scope(Enum):
+    """What `-n` and the environment mean to a command."""
+
+    NETWORK = auto()
+    """They limit it, except for objects that are given by their full names or IDs."""
+    NETWORKS = auto()
+    """The same; it spans all networks, so `--environment production` leaves out the copies."""
+    LOGIN = auto()
+    """They limit the token or account; `-n` takes several names."""
+    CONTEXT = auto()
+    """The context stores `-n`; any environment may be selected."""
+    CLUSTER = auto()
+    """They have no effect, so in an environment the command must not change anything."""
+    ANYWHERE = auto()
+    """They have no effect, and the command changes nothing of production."""
+
+
 class Effect(NamedTuple):
     """The declaration of a command."""
 
     changes: Changes
-    network: Network
     prints: Prints
+    scope: Scope
+
+    @property
+    def is_in_networks(self) -> bool:
+        """Whether `-n` and the environment select the objects of the command."""
+        return self.scope in (Scope.NETWORK, Scope.NETWORKS)
 
 
-def _declare(changes: Changes, network: Network, **commands: str) -> dict[str, Effect]:
-    """Declare commands by what they print; a comma separates them, and `a b|c` is `a b, a c`."""
-    declared = {}
-    for prints, text in commands.items():
-        for entry in text.split(", "):
-            group, _, names = entry.rpartition(" ")
-            for name in names.split("|"):
-                effect = Effect(changes, network, Prints[prints.upper()])
-                declared[f"{group} {name}".strip()] = effect
-    return declared
+class Names(Enum):
+    """What the words of a parameter name; `named_objects` reads them."""
+
+    OBJECT = auto()
+    """`[NETWORK/]NAME` of a part of a network, such as a task or a queue."""
+    PROCESSORS = auto()
+    """The same, or `app` and the names of networks."""
+    NETWORK = auto()
+    """A network, or its version or processor."""
+    VERSION = auto()
+    """`NETWORK[/PROCESSOR]@NUMBER`."""
+    NEW_NETWORK = auto()
+    """The second name of a copy or a renaming, which differs from that of `-n` on purpose."""
+    ADDRESS = auto()
+    """`KIND [NAME]...` or `KIND/NAME...`."""
+    NETWORK_OR_ADDRESS = auto()
+    CALL = auto()
+    """The ID of a call or a run."""
+    CHANGE = auto()
+    """The number of a change."""
+    KIND = auto()
+    """A kind of records, which stands for all of them."""
+    DESTINATION = auto()
+    """An object that may be in another network on purpose; the service finds its copy."""
+    PATH = auto()
+    """A file, a folder or a module."""
+    VALUE = auto()
+    """Data, or a name that contains no network."""
 
 
-EFFECTS = {
-    **_declare(
-        Changes.NOTHING,
-        Network.SELECTS,
-        listing="ls, get, versions, why, find, top, tree, events, listen, history, info, "
-        "config view, alerts ls, errors ls|explain, queue ls|peek, data ls, gate ls, "
-        "schedule ls, task ls|functions, secret ls",
-        document="try, plan, diff, export, rollout status, status, show, describe, logs, trace, "
-        "graph, periods, result, errors show, wait, gate show",
-        text="ui, serve",
-    ),
-    **_declare(
-        Changes.NOTHING,
-        Network.UNUSED,
-        listing="library ls|search, explain, alerts rules|channels, doctor, context ls, "
-        "host status, service status, store ls, token ls, user ls",
-        document="dev, library show, import, db check|json, config path, context show, user show, "
-        "whoami, version, resident look|daemons|try",
-        text="demo, completion, help, resident check",
-    ),
-    **_declare(
-        Changes.NEW,
-        Network.SELECTS,
-        document="send, call, data emit|add, schedule fire|backfill, library add|insert, "
-        "add processor|socket|plug|deployment|network, copy processor|network",
-    ),
-    **_declare(Changes.NEW, Network.VALUE, document="token add, user add, context add"),
-    **_declare(
-        Changes.NEW,
-        Network.UNUSED,
-        document="up, report, backup, db init|migrate|load, context import, "
-        "secret new-key|reencrypt",
-        text="init, db dump",
-    ),
-    **_declare(
-        Changes.SELECTED,
-        Network.SELECTS,
-        listing="gc, queue trash",
-        document="run, apply, restore, rollout promote|abort, library update, errors retry|rm, "
-        "replay, cancel, approve, reject, queue purge|rm|retry|move, scale, pause, resume, start, "
-        "stop, restart, kill, edit, rename processor|network, delete, undo, redo, gate open|close, "
-        "schedule set|rm|pause|resume, task code|edit, lock, unlock, secret set|rm, "
-        "update processor|socket|plug|task",
-    ),
-    **_declare(Changes.SELECTED, Network.VALUE, document="user update"),
-    **_declare(
-        Changes.SELECTED,
-        Network.UNUSED,
-        listing="alerts test, host install|upgrade|passwd|remove",
-        document="library delete, alerts set|set-channel|rm-channel, context use|rm, token rm, "
-        "agent drain|resume|stop|rm, user passwd|delete|rm, "
-        "resident settle|passwd|halt|timer|backup|leave",
-        text="service install|uninstall",
-    ),
-    **_declare(
-        Changes.ALL,
-        Network.UNUSED,
-        listing="host recover",
-        document="recover, db drop, store set",
-        text="down",
-    ),
-}
-"""The effect of each command, by its words."""
+class Purpose(Enum):
+    """What an option does to the objects of its command."""
 
-CHANGES_ONLY_WITH = {
-    "run": ("--here",),
-    "queue trash": ("--empty",),
-    "task code": ("--set", "--reset"),
-    "schedule backfill": ("--from", "--pause", "--resume", "--cancel"),
-}
-"""Commands that change nothing without one of these options."""
+    SELECTS = auto()
+    """It chooses them, or what is sent; a change refuses a second value."""
+    NARROWS = auto()
+    """The same, and without it there are more of them; a change also refuses an empty value."""
+    GIVES_OBJECTS = auto()
+    """As `NARROWS`, and it names them as arguments do."""
+    KEYED = auto()
+    """It is repeatable, with one value for each key in `KEY=VALUE`."""
+    ENABLES_CHANGE = auto()
+    """The command changes nothing without one of the options that have this purpose."""
 
-_TEXT_FORMS = ("--output dot", "--output mermaid")
-UNUSED_WITH: dict[str, dict[str, tuple[str, ...]]] = {
-    "add processor": {"--path": ("--code",), "--module": ("--command",)},
-    "alerts ls": {"--exit-code": ("--watch",)},
-    "data add": {"--object": ("--json", "--csv", "--url")},
-    "dev": {"--theme": ("--log",)},
-    "graph": {
-        "--width": (*_TEXT_FORMS, "--output json"),
-        "--orient": (*_TEXT_FORMS, "--output json"),
-        "--live": _TEXT_FORMS,
-    },
-    "library insert": dict.fromkeys(("--wait", "--timeout"), ("--dry-run",)),
-    "library update": dict.fromkeys(("--wait", "--timeout"), ("--dry-run",)),
-    "replay": {"--edit": ("--dry-run",)},
-    "restore": dict.fromkeys(("--wait", "--timeout", "--comment"), ("--dry-run",)),
-    "run": {"--keep": ("--here",)},
-    "service install": dict.fromkeys(("--root", "--enable"), ("--print",)),
-}
-"""By command, its options that have no effect together with any of some others."""
-UNUSED_WITHOUT: dict[str, dict[str, tuple[str, ...]]] = {
-    "add processor": {"--ref": ("--git",), "--path": ("--module", "--git", "--command")},
-    "graph": {"--hops": ("--focus",)},
-    "trace": {"--limit": ("--tag", "--ran-by")},
-    "update processor": {"--wait-timeout": ("--wait",)},
-}
-"""By command, its options that need one of some others."""
 
-NAMES_A_NETWORK = frozenset(
-    ["export", "graph", "tree", "versions", "restore"]
-    + [f"rollout {verb}" for verb in ("status", "promote", "abort")]
-    + [f"{verb} network" for verb in ("add", "copy", "rename")]
-)
-"""Commands whose first argument, if it is a single word, is a network."""
+class UnusedWith:
+    """Marks an option that has no effect with any of some others, such as `--output json`."""
 
-IN_ANY_ENVIRONMENT = frozenset(
-    ["init", "up", "report", "backup", "db init", "db dump"]
-    + [f"context {verb}" for verb in ("add", "import", "use", "rm")]
-)
-"""Commands without networks that change nothing of production; an environment refuses others."""
+    def __init__(self, *options: str) -> None:
+        self.options = options
 
-NARROWING = frozenset(
-    [
-        "--network",
-        "--context",
-        "--filter",
-        "--socket",
-        "--processor",
-        "--type",
-        "--since",
-        "--before",
-        "--tag",
-        "--ran-by",
-        "--older-than",
-        "--account",
-    ]
-)
-"""Options without which a command concerns more objects, or those of the default cluster."""
-SELECTING = NARROWING.union(
-    [
-        "--environment",
-        "--limit",
-        "--django",
-        "--plan",
-        "--into",
-        "--from",
-        "--to",
-        "--root",
-        "--arg",
-    ]
-)
-"""Options that choose the objects of a command, or what it sends."""
-NAMING = frozenset({"--file", "--plan", "--celery", "--django"})
-"""Options that name the objects of a command, as its arguments do."""
-KEYED = frozenset({"--arg", "--env", "--keep", "--label", "--route", "--schema"})
-"""Repeatable options with one value for each key in `KEY=VALUE`."""
+
+class UnusedWithout:
+    """Marks an option that needs one of some others."""
+
+    def __init__(self, *options: str) -> None:
+        self.options = options
+
+
+class PathIf(NamedTuple):
+    """Marks an argument that takes a path too, with the test by which its command decides."""
+
+    is_path: Callable[[str], bool]
+
+
+def argument(
+    names: Names, metavar: str, text: str, completion: Callable[..., list[str]] | None = None
+) -> Any:
+    """Return an argument that has the mark `names`; `text` is its help."""
+    info = typer.Argument(metavar=metavar, help=text, autocompletion=completion)
+    info.names = names
+    return info
+
+
+def marks_of[Mark](command: Any, parameter: Any, kind: type[Mark]) -> list[Mark]:
+    """Return the marks of one kind that a parameter of a command has."""
+    marks = _marks(command.callback).get(parameter.name, ())
+    return [mark for mark in marks if isinstance(mark, kind)]
+
+
+@cache
+def _marks(function: Callable[..., Any]) -> dict[str, list[Any]]:
+    return {
+        name: [getattr(item, "names", item) for item in get_args(parameter.annotation)[1:]]
+        for name, parameter in inspect.signature(function).parameters.items()
+    }

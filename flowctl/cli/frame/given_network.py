@@ -3,30 +3,27 @@
 A full name or an ID selects its object in any network, with a warning.
 """
 
-import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
+from itertools import chain
 
 import typer
 
 from flowctl.base.text.environments import environment_in_name, in_environment
 from flowctl.base.text.formatting import first_of
-from flowctl.cli.frame import effects
-from flowctl.cli.frame.effects import Changes, Effect, Network
+from flowctl.cli.frame.effects import Changes, Effect, Names, Scope
 from flowctl.cli.frame.output import warn_ignored
 from flowctl.cli.frame.session import CONNECT_TIMEOUT, Session, session_of
 from flowctl.errors import FlowError, InvalidInput
-from flowctl.output.render.basics.kinds import is_kind, kind_of, plural_of
+from flowctl.output.render.basics.kinds import plural_of
 from flowctl.services.control import Control, open_control
+lazy from flowctl.cli.frame import named_objects
 lazy from flowctl.services.calls import named_networks
 
 _SHARED_KINDS = ("node", "agent", "scheduler", "channel")
-_NAMING_OPTIONS = ("socket", "processor", "ran_by", "run", "into")
-_NO_NAMES = ("data", "target", "new", "terms", "cron", "channels", "ids")
-"""Arguments that are values, or may lead to another network on purpose."""
-_ID = re.compile(r"[0-9a-f]{4,32}")
+_ADDRESSES = (Names.ADDRESS, Names.NETWORK_OR_ADDRESS)
+_KINDS_WITH_IDS = ("call", "run", "approval", "wait")
 _MOST_IDS = 100
 """IDs whose networks are looked up, each with a query."""
 
@@ -38,15 +35,24 @@ def check(ctx: typer.Context, command: str, effect: Effect) -> None:
         InvalidInput: the command would change other networks too.
     """
     session = session_of(ctx)
-    words = list(_naming_words(ctx, command))
+    parameters = [(names, words) for _, names, words in named_objects.of_parameters(ctx)]
+    kinds = (words[0].kind for names, words in parameters if names in _ADDRESSES)
+
     if effect.changes is Changes.ALL:
         refuse_for_all(session, command)
-    elif effect.network is Network.UNUSED:
-        _warn(session, f"on `{command}`")
-    elif kind := _shared_kind(ctx, command, words):
-        _warn(session, f"on {plural_of(kind)}")
-    elif effect.network is Network.SELECTS:
-        session.on_open = partial(_check_names, session, command, words)
+    elif effect.scope in (Scope.CLUSTER, Scope.ANYWHERE):
+        ignore(session, f"on `{command}`")
+    elif (kind := next(kinds, "")) in _SHARED_KINDS:
+        ignore(session, f"on {plural_of(kind)}")
+    elif effect.is_in_networks:
+        compared = (words for names, words in parameters if names is not Names.NEW_NETWORK)
+        session.on_open = partial(_check_names, session, [*chain(*compared)])
+
+
+def ignore(session: Session, where: str) -> None:
+    """Warn that `-n` has no effect on the whole command; `where` ends the sentence."""
+    session.on_open = None
+    _warn(session, where)
 
 
 def refuse_for_all(session: Session, command: str) -> None:
@@ -114,57 +120,19 @@ def _warn(session: Session, where: str) -> None:
     warn_ignored(session.flags, {f"-n {session.flags.network}": True}, where)
 
 
-def _shared_kind(ctx: typer.Context, command: str, words: list[str]) -> str:
-    """Return the kind that a command is given, if its objects are in no network."""
-    head = words[0].partition("/")[0] if words else ""
-    is_list = command in ("ls", "get") and words == [head]
-    if not (is_kind(head) and kind_of(head) in (*_SHARED_KINDS, "network" if is_list else "")):
-        return ""
-    has_kinds = any("KIND" in (parameter.metavar or "") for parameter in ctx.command.params)
-    is_for_agents = command in ("pause", "resume", "stop") and words != [head]
-    return kind_of(head) if has_kinds or is_for_agents else ""
-
-
-def naming_parameters(ctx: typer.Context) -> Iterator[tuple[str, bool]]:
-    """Yield the parameters that may name objects, each with whether it is an argument."""
-    for parameter in ctx.command.params:
-        name = parameter.name or ""
-        is_argument = parameter.param_type_name == "argument"
-        if name not in _NO_NAMES if is_argument else name in _NAMING_OPTIONS:
-            yield name, is_argument
-
-
-def _naming_words(ctx: typer.Context, command: str) -> Iterator[str]:
-    """Yield the arguments and the values of options that may name objects."""
-    for name, is_argument in naming_parameters(ctx):
-        value = ctx.params[name]
-        for word in filter(None, value if isinstance(value, list | tuple) else [value]):
-            if isinstance(word, int):
-                yield f"change/{word}"
-            elif is_argument and command in effects.NAMES_A_NETWORK and "/" not in word:
-                yield "" if Path(word).is_file() else f"network/{word}"
-            elif name == "into":
-                yield f"network/{word}"
-            elif "/" not in word or not Path(word).exists():
-                yield word
-
-
-def _check_names(session: Session, command: str, words: list[str], control: Control) -> None:
-    kind = kind_of(words[0]) if len(words) > 1 and is_kind(words[0]) else ""
+def _check_names(session: Session, words: list[named_objects.Named], control: Control) -> None:
     named: list[str] = []
     possible: list[str] = []
     ids: list[str] = []
 
     # A missing object or right is reported by the command.
     with suppress(FlowError):
-        for word in words[bool(kind) :]:
-            head, slash, rest = word.partition("/")
-            own_kind, name = (kind_of(head), rest) if slash and is_kind(head) else (kind, word)
-            if own_kind == "network":
+        for _, kind, name in words:
+            if kind == "network":
                 named.append(name.partition("@")[0].partition("/")[0])
-            elif own_kind == "change" and name.isdigit():
+            elif kind == "change" and name.isdigit():
                 named.append(named_networks.of_change(control, int(name)))
-            elif _ID.fullmatch(name) and command not in ("send", "call"):
+            elif kind in _KINDS_WITH_IDS and name and not named_networks.in_name(name):
                 ids.append(name)
             else:
                 possible += named_networks.in_name(name)

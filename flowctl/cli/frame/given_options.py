@@ -15,8 +15,16 @@ import typer
 from flowctl.base import exit_codes
 from flowctl.base.config.cluster_use import PARENT_NETWORK
 from flowctl.base.text.environments import VARIABLE
-from flowctl.cli.frame import effects
-from flowctl.cli.frame.effects import Changes, Effect, Network, Prints
+from flowctl.cli.frame.effects import (
+    Changes,
+    Effect,
+    Prints,
+    Purpose,
+    Scope,
+    UnusedWith,
+    UnusedWithout,
+    marks_of,
+)
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.handled_options import HANDLED
 from flowctl.cli.frame.occurrences import Given, given_options, is_leading
@@ -24,21 +32,20 @@ from flowctl.cli.frame.output import print_message, warn_ignored
 from flowctl.cli.frame.output_filters import compile_jq
 from flowctl.cli.frame.session import BEFORE_COMMAND, Session, session_of
 from flowctl.errors import InvalidInput
-from flowctl.output.render.basics.kinds import is_kind
-lazy from flowctl.cli.frame import given_environment, given_network
+lazy from flowctl.cli.frame import given_environment, given_network, named_objects
 
-_UNDECLARED = Effect(Changes.ALL, Network.UNUSED, Prints.LISTING)
 _CHANGING = (Changes.SELECTED, Changes.ALL)
 _ENDS_WITH_OUTPUT = (exit_codes.OK, exit_codes.UNHEALTHY, exit_codes.CHANGES)
 _FOR_ROWS = ("--filter", "--sort", "--columns")
 _FOR_OUTPUT = (*_FOR_ROWS, "--output", "--jq")
 _NEVER_USED = {Prints.LISTING: (), Prints.DOCUMENT: _FOR_ROWS, Prints.TEXT: _FOR_OUTPUT}
 _HANDLED_BY_USE = (*_FOR_OUTPUT, "--context")
-_WITH_SEVERAL_NETWORKS = ("user add", "user update", "token add")
+_NARROWING = (Purpose.NARROWS, Purpose.GIVES_OBJECTS)
+_SELECTING = (Purpose.SELECTS, *_NARROWING)
 
 
 @contextmanager
-def checked(ctx: typer.Context) -> Iterator[None]:
+def checked(ctx: typer.Context, declared: Effect) -> Iterator[None]:
     """Check the options before a command runs, and afterwards name those that it has not used.
 
     Raises:
@@ -50,14 +57,14 @@ def checked(ctx: typer.Context) -> Iterator[None]:
     session = session_of(ctx)
     given = given_options(ctx)
     command = ctx.command_path.partition(" ")[2]
-    effect = _effect_of(command, given)
+    effect = _effect_of(ctx, declared, given)
     _check_repeats(ctx, effect, given)
-    _check_empty(session, effect, given, _has_names(ctx))
+    _check_empty(ctx, effect, given)
     _check_rows(session.flags, effect, given, command)
     if session.flags.jq and effect.prints is not Prints.TEXT:
         compile_jq(session.flags.jq)  # its first use comes after the change
     _check_confirmation(session)
-    _check_combinations(session.flags, given, command)
+    _check_combinations(ctx, given)
     if _may_have_environment(given):
         given_environment.enter(ctx, command, effect, given)
     if session.flags.network:
@@ -82,25 +89,22 @@ def _last(given: Sequence[Given], name: str) -> str:
     return next((one.value for one in reversed(given) if name in one.option.opts), "")
 
 
-def _effect_of(command: str, given: Sequence[Given]) -> Effect:
-    effect = effects.EFFECTS.get(command, _UNDECLARED)
-    needed = effects.CHANGES_ONLY_WITH.get(command, ())
-    if _last(given, "--dry-run") or (needed and not any(one.is_among(needed) for one in given)):
-        return effect._replace(changes=Changes.NOTHING)
-    return effect
-
-
-def _has_names(ctx: typer.Context) -> bool:
-    """Return whether the command line names objects; `delete calls` names only a kind."""
-    if any(one.value and one.is_among(effects.NAMING) for one in given_options(ctx)):
-        return True
-    values = (
-        ctx.params[parameter.name or ""]
-        for parameter in ctx.command.params
-        if parameter.param_type_name == "argument"
+def _effect_of(ctx: typer.Context, declared: Effect, given: Sequence[Given]) -> Effect:
+    """Return the effect of a command with the given options."""
+    purposes = (
+        purpose for one in ctx.command.params for purpose in marks_of(ctx.command, one, Purpose)
     )
-    lists = (value if isinstance(value, list | tuple) else [value] for value in values)
-    return any(word and not is_kind(str(word)) for words in lists for word in words)
+    is_enabled = Purpose.ENABLES_CHANGE not in purposes or any(
+        one.has_purpose(Purpose.ENABLES_CHANGE) for one in given
+    )
+    if _last(given, "--dry-run") or not is_enabled:
+        return declared._replace(changes=Changes.NOTHING)
+    return declared
+
+
+def _has_names(ctx: typer.Context, given: Sequence[Given]) -> bool:
+    by_option = any(one.value and one.has_purpose(Purpose.GIVES_OBJECTS) for one in given)
+    return by_option or named_objects.has_arguments(ctx)
 
 
 def _check_repeats(ctx: typer.Context, effect: Effect, given: Sequence[Given]) -> None:
@@ -112,7 +116,7 @@ def _check_repeats(ctx: typer.Context, effect: Effect, given: Sequence[Given]) -
     for one in given:
         if not one.option.multiple:
             by_option[one.option, ""].append(one)
-        elif one.is_among(effects.KEYED):
+        elif one.has_purpose(Purpose.KEYED):
             key, equals, _ = one.value.partition("=")
             by_option[one.option, equals and f" {key}"].append(one)
 
@@ -121,12 +125,12 @@ def _check_repeats(ctx: typer.Context, effect: Effect, given: Sequence[Given]) -
             continue
 
         is_default = all(is_leading(ctx, one) for one in replaced)
-        is_selection = effect.changes is not Changes.NOTHING and last.is_among(effects.SELECTING)
+        is_selection = effect.changes is not Changes.NOTHING and last.has_purpose(*_SELECTING)
         if is_selection and not (is_default and last.value):
             raise InvalidInput(
                 f"{last.name}{key} takes one value, but is given several times: "
                 "nothing was changed",
-                remedy=_remedy_for_repeat(ctx, last),
+                remedy=_remedy_for_repeat(effect, last),
             )
 
         # Values are not shown: they may be secret.
@@ -136,28 +140,28 @@ def _check_repeats(ctx: typer.Context, effect: Effect, given: Sequence[Given]) -
         HANDLED.discard(name)  # the last one may be unused too
 
 
-def _remedy_for_repeat(ctx: typer.Context, option: Given) -> str:
-    if option.is_among(["--network"]) and ctx.command_path.endswith(_WITH_SEVERAL_NETWORKS):
+def _remedy_for_repeat(effect: Effect, option: Given) -> str:
+    if option.is_among(["--network"]) and effect.scope is Scope.LOGIN:
         return f"separate the names with commas: {option.name} shop,orders"
     return "run the command once for each value"
 
 
-def _check_empty(session: Session, effect: Effect, given: Sequence[Given], has_names: bool) -> None:
+def _check_empty(ctx: typer.Context, effect: Effect, given: Sequence[Given]) -> None:
     """Object to an empty value, as from an unset variable, that is the same as no option.
 
     An empty selection would select everything.
     """
     last = {one.option: one for one in given}
     for one in (one for one in given if one.option.multiple or one is last[one.option]):
-        is_selection = not one.value.strip() and one.is_among(effects.NARROWING | effects.NAMING)
+        is_selection = not one.value.strip() and one.has_purpose(*_NARROWING)
         if not (is_selection or one.value == one.option.default == ""):
             continue
-        if is_selection and effect.changes in _CHANGING and not has_names:
+        if is_selection and effect.changes in _CHANGING and not _has_names(ctx, given):
             raise InvalidInput(
                 f"{one.name} is empty: nothing was changed",
                 remedy=f"give a value, or omit {one.name}",
             )
-        warn_ignored(session.flags, {one.name: True}, "without a value")
+        warn_ignored(session_of(ctx).flags, {one.name: True}, "without a value")
 
 
 def _check_rows(flags: Flags, effect: Effect, given: Sequence[Given], command: str) -> None:
@@ -172,21 +176,23 @@ def _check_rows(flags: Flags, effect: Effect, given: Sequence[Given], command: s
         )
 
 
-def _check_combinations(flags: Flags, given: Sequence[Given], command: str) -> None:
+def _check_combinations(ctx: typer.Context, given: Sequence[Given]) -> None:
     command_options = [one for one in given if not one.is_global]
     names = {name for one in command_options for name in one.option.opts}
     names |= {f"{name} {one.value}" for one in command_options for name in one.option.opts}
-    reasons = {
-        option: f"without {' or '.join(needed)}"
-        for option, needed in effects.UNUSED_WITHOUT.get(command, {}).items()
-        if names.isdisjoint(needed)
-    }
-    for option, others in effects.UNUSED_WITH.get(command, {}).items():
-        if present := [other for other in others if other in names]:
-            reasons[option] = f"with {present[0]}"
-    for option, reason in reasons.items():
-        if option in names:
-            print_message(flags, f"warning: {option} has no effect {reason}")
+
+    for option in dict.fromkeys(one.option for one in command_options):
+        reason = ""
+        for needed in marks_of(ctx.command, option, UnusedWithout):
+            if names.isdisjoint(needed.options):
+                reason = f"without {' or '.join(needed.options)}"
+        for others in marks_of(ctx.command, option, UnusedWith):
+            if present := [other for other in others.options if other in names]:
+                reason = f"with {present[0]}"
+
+        if reason:
+            name = max(option.opts, key=len)
+            print_message(session_of(ctx).flags, f"warning: {name} has no effect {reason}")
 
 
 def _check_confirmation(session: Session) -> None:

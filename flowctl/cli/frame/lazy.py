@@ -4,7 +4,7 @@
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 from importlib import import_module
 from itertools import zip_longest
@@ -14,7 +14,7 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from flowctl.base import exit_codes
-from flowctl.cli.frame.effects import EFFECTS, Changes
+from flowctl.cli.frame.effects import Changes, Effect, Prints, Scope
 from flowctl.cli.frame.handled_options import WARNINGS
 from flowctl.cli.frame.occurrences import note_words
 from flowctl.cli.frame.streams import write_stderr
@@ -149,15 +149,15 @@ def load(place: LazyCommand, name: str) -> Any:
     command = typer.main.get_command(app)
     command.name = name
     command.help = command.help or place.help
-    _accept_yes(command, name)
+    _accept_yes(command)
     return format_help(command)
 
 
-def _accept_yes(command: Any, path: str) -> None:
+def _accept_yes(command: Any) -> None:
     """Give `-y` to each command that changes something without a prompt, as scripts expect."""
-    for name, subcommand in getattr(command, "commands", {}).items():
-        _accept_yes(subcommand, f"{path} {name}")
-    changes = path in EFFECTS and EFFECTS[path].changes is not Changes.NOTHING
+    for subcommand in getattr(command, "commands", {}).values():
+        _accept_yes(subcommand)
+    changes = isinstance(command, CheckedCommand) and command.effect.changes is not Changes.NOTHING
     if changes and not any("--yes" in parameter.opts for parameter in command.params):
         command.params.append(_unused_yes())
 
@@ -170,7 +170,7 @@ def _unused_yes() -> Any:
     def declare(yes: bool = typer.Option(False, "-y", "--yes", help=text)) -> None:
         pass
 
-    app = command_app()
+    app = typer.Typer(add_completion=False, rich_markup_mode=None)
     app.command()(declare)
     (option,) = typer.main.get_command(app).params
     option.expose_value = False
@@ -259,6 +259,10 @@ class ListGroup(TyperGroup):
 class CheckedCommand(TyperCommand):
     """A command on which each given option takes effect, or causes a warning or a refusal."""
 
+    def __init__(self, *, effect: Effect, **attributes: Any) -> None:
+        super().__init__(**attributes)
+        self.effect = effect
+
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Parse the words after the name of the command."""
         note_words(ctx, args)
@@ -267,23 +271,39 @@ class CheckedCommand(TyperCommand):
     def invoke(self, ctx: Any) -> Any:
         """Run the command."""
         WARNINGS.clear()
-        with checked(ctx):
+        with checked(ctx, self.effect):
             return super().invoke(ctx)
 
 
-class _CheckedApp(typer.Typer):
-    def command(self, *arguments: Any, **options: Any) -> Any:
-        return super().command(*arguments, **{"cls": CheckedCommand, **options})
+class CommandApp(typer.Typer):
+    """A Typer whose commands declare their effects."""
+
+    scope = Scope.NETWORK
+    """That of the commands that declare none."""
+
+    def command[Function: Callable[..., Any]](  # type: ignore[override]
+        self,
+        name: str,
+        changes: Changes,
+        prints: Prints = Prints.DOCUMENT,
+        scope: Scope | None = None,
+        **options: Any,
+    ) -> Callable[[Function], Function]:
+        """Declare a command; the option `epilog` holds its examples, one command line per line."""
+        effect = Effect(changes, prints, scope or self.scope)
+        options["cls"] = partial(options.get("cls", CheckedCommand), effect=effect)
+        return super().command(name, **options)
 
 
-def command_app(*, group: bool = False, cls: type[TyperGroup] | None = None) -> typer.Typer:
-    """Return a Typer for one command, for several with `group`, or for a group of the class `cls`.
-
-    The `epilog` of each command holds its examples, one command line per line.
-    """
-    return _CheckedApp(
+def command_app(
+    *, group: bool = False, cls: type[TyperGroup] | None = None, scope: Scope = Scope.NETWORK
+) -> CommandApp:
+    """Return a Typer for one command, for several with `group`, or for a group of a class."""
+    app = CommandApp(
         cls=HelpGroup if group else cls,
         rich_markup_mode=None,
         pretty_exceptions_enable=False,
         add_completion=False,
     )
+    app.scope = scope
+    return app

@@ -3,6 +3,7 @@
 from collections.abc import Container, Iterator, Sequence
 from typing import Any, NamedTuple
 
+from flowctl.cli.frame.effects import Purpose, marks_of
 from flowctl.cli.frame.handled_options import HANDLED
 
 _LEADING = f"{__name__}.leading"
@@ -17,10 +18,16 @@ class Given(NamedTuple):
     value: str
     """For a flag, `on` or `off`."""
     is_global: bool
+    command: Any
+    """That of the option; for a global option, the root."""
 
     def is_among(self, names: Container[str]) -> bool:
         """Return whether the option has one of these names."""
         return any(name in names for name in self.option.opts)
+
+    def has_purpose(self, *purposes: Purpose) -> bool:
+        """Return whether the option has one of these purposes."""
+        return any(purpose in purposes for purpose in marks_of(self.command, self.option, Purpose))
 
 
 def note_words(ctx: Any, words: Sequence[str]) -> None:
@@ -63,7 +70,9 @@ def _occurrences(ctx: Any, line: Sequence[str]) -> Iterator[Given]:
             if is_global:  # the command begins
                 return
         elif option.is_flag:
-            yield Given(option, name, "off" if name in option.secondary_opts else "on", is_global)
+            value = "off" if name in option.secondary_opts else "on"
+            yield Given(option, name, value, is_global, ctx.command)
             words[:0] = [f"-{attached}"] if attached and not is_long else []  # as in -yf FILE
         elif equals or attached or words:
-            yield Given(option, name, attached if equals or attached else words.pop(0), is_global)
+            value = attached if equals or attached else words.pop(0)
+            yield Given(option, name, value, is_global, ctx.command)

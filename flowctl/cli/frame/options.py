@@ -15,6 +15,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from flowctl.cli.frame.completion import complete_socket
+from flowctl.cli.frame.effects import Purpose
 from flowctl.cli.frame.session import read_text
 from flowctl.errors import InvalidInput
 from flowctl.model.declarations import DeclaredField, declared_fields
@@ -74,6 +75,7 @@ Schemas = Annotated[
         metavar="[ARGUMENT=]FILE",
         help="File with the JSON Schema of the input, or of one argument.",
     ),
+    Purpose.KEYED,
 ]
 
 
@@ -129,11 +131,12 @@ def _parameters(
 
             kind = _OPTION_TYPES.get(get_origin(field.type) or field.type, field.type)
             kind = str if _is_size(field) else kind
+            marks = [Purpose.KEYED] if get_origin(field.type) is dict else []
             yield inspect.Parameter(
                 prefix + field.name,
                 inspect.Parameter.POSITIONAL_OR_KEYWORD,
                 default=field.default if is_new and is_number else None,
-                annotation=Annotated[kind | None, info],
+                annotation=Annotated[kind | None, info, *marks],
             )
 
 

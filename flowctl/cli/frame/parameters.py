@@ -5,29 +5,30 @@ from typing import Annotated
 import typer
 
 from flowctl.cli.frame.completion import complete_address, complete_processor, complete_socket
+from flowctl.cli.frame.effects import Names, Purpose, argument
 
 Targets = Annotated[
     list[str],
-    typer.Argument(
-        metavar="KIND [NAME]...",
-        help="Kind, such as app, task, run or call (all: `flowctl explain kinds`), and names.",
-        autocompletion=complete_address,
+    argument(
+        Names.ADDRESS,
+        "KIND [NAME]...",
+        "Kind, such as app, task, run or call (all: `flowctl explain kinds`), and names.",
+        complete_address,
     ),
 ]
 Processors = Annotated[
     list[str],
-    typer.Argument(
-        metavar="PROCESSOR...",
-        help="Processors; or `app` (also `network`) and the names of whole apps.",
-        autocompletion=complete_processor,
+    argument(
+        Names.PROCESSORS,
+        "PROCESSOR...",
+        "Processors; or `app` (also `network`) and the names of whole apps.",
+        complete_processor,
     ),
 ]
 SocketName = Annotated[
     str,
-    typer.Argument(
-        metavar="TASK",
-        help="Task, such as price; in full, APP/PROCESSOR.TASK.",
-        autocompletion=complete_socket,
+    argument(
+        Names.OBJECT, "TASK", "Task, such as price; in full, APP/PROCESSOR.TASK.", complete_socket
     ),
 ]
 OfTask = Annotated[
@@ -40,6 +41,8 @@ OfTask = Annotated[
         help="Only calls of this task.",
         autocompletion=complete_socket,
     ),
+    Names.OBJECT,
+    Purpose.NARROWS,
 ]
 Yes = Annotated[bool, typer.Option("-y", "--yes", help="Skip the confirmation prompt.")]
 Interrupt = Annotated[
@@ -71,6 +74,7 @@ Watch = Annotated[
 Since = Annotated[
     str,
     typer.Option("--since", help="Start time, such as 10m (ago), 14:00 or 2026-11-05T14:00."),
+    Purpose.NARROWS,
 ]
 Until = Annotated[str, typer.Option("--until", help="End time, in the same formats as --since.")]
 Tagged = Annotated[
@@ -81,6 +85,7 @@ Tagged = Annotated[
         help="Only runs with this tag; a value alone matches any tag or key "
         "(repeatable: all must match).",
     ),
+    Purpose.NARROWS,
 ]
 RanBy = Annotated[
     str,
@@ -90,6 +95,8 @@ RanBy = Annotated[
         help="Only what this version ran, such as shop/price@7; "
         "shop@7 for all processors that it changed.",
     ),
+    Names.VERSION,
+    Purpose.NARROWS,
 ]
 CallerSockets = Annotated[
     list[str] | None,
@@ -99,6 +106,7 @@ CallerSockets = Annotated[
         metavar="TASK",
         help="Task that a caller may call (repeatable); implies --role caller.",
     ),
+    Purpose.NARROWS,
 ]
 Files = Annotated[
     list[str] | None,
@@ -109,6 +117,7 @@ Files = Annotated[
         help="Recipe, or file that refines the app or recipe before it; merged in order "
         "(repeatable).",
     ),
+    Purpose.GIVES_OBJECTS,
 ]
 Variables = Annotated[
     list[str] | None,
@@ -122,6 +131,7 @@ Celery = Annotated[
         help="Use a Celery application instead of a recipe: its name as for `celery -A`, "
         "or the command line of a worker or of beat (repeatable).",
     ),
+    Purpose.GIVES_OBJECTS,
 ]
 Django = Annotated[
     str,
@@ -130,4 +140,5 @@ Django = Annotated[
         metavar="SETTINGS",
         help="Use the django.tasks of the project with this settings module, instead of a recipe.",
     ),
+    Purpose.GIVES_OBJECTS,
 ]

@@ -4,7 +4,8 @@ import os
 
 import typer
 
-from flowctl.cli.frame import effects
+from flowctl.cli.frame.effects import Changes
+from flowctl.cli.frame.lazy import CheckedCommand
 from flowctl.cli.frame.occurrences import given_options
 from flowctl.cli.frame.session import session_of
 from flowctl.cli.ssh import client
@@ -52,6 +53,6 @@ def forward(ctx: typer.Context, words: list[str]) -> None:
             return  # the command refuses
         raise typer.Exit(client.run_on_terminal(session, words))
 
-    effect = effects.EFFECTS.get(command)
-    changes = effect is None or effect.changes is not effects.Changes.NOTHING
+    assert isinstance(ctx.command, CheckedCommand)
+    changes = ctx.command.effect.changes is not Changes.NOTHING
     raise typer.Exit(client.run(session, words, changes=changes))

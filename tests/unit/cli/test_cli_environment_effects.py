@@ -11,11 +11,11 @@ import pytest
 
 import flowctl
 from flowctl.base.config.settings import load
-from flowctl.cli.frame.effects import EFFECTS, Changes, Network
+from flowctl.cli.frame.effects import Changes
 from flowctl.model.cluster.reports import Sample
 from flowctl.services.control import open_control
 from tests.options import cases, sample
-from tests.options.laws import Line
+from tests.options.laws import Line, commands
 from tests.options.trials import NOW, Outcome, Trials, open_trials
 from tests.support import stores
 
@@ -30,8 +30,8 @@ OWN_IDS = {
 LINES = [
     text
     for text in dict.fromkeys((*cases.LINES, *cases.LISTINGS))
-    if EFFECTS[Line.parse(text).path].changes is not Changes.NOTHING
-    or EFFECTS[Line.parse(text).path].network is Network.SELECTS
+    if commands()[Line.parse(text).path].effect.changes is not Changes.NOTHING
+    or commands()[Line.parse(text).path].effect.is_in_networks
 ]
 _OWN_SOCKETS: list[str] = []
 """The IDs of the sockets of the copy."""
@@ -82,7 +82,7 @@ def test_a_line_changes_only_the_copy(run: Trials, text: str) -> None:
     line = Line.parse(text)
     outcome = run(line.text(SWITCH))
     assert _outside_copy(outcome) == []
-    if EFFECTS[line.path].network is Network.SELECTS:
+    if commands()[line.path].effect.is_in_networks:
         assert "depot" not in outcome.out
 
 

@@ -1,12 +1,12 @@
 """An option that is given takes effect, causes a warning, or is refused.
 
-The cases come from the tree of commands. A new command needs an entry in `cli/frame/effects.py`, and
-each new option a line in `tests/options/cases.py` on which it makes a difference.
-`python -m tests.options` tries more combinations than these tests.
+The cases come from the tree of commands. Each new option needs a line in `tests/options/cases.py` on which
+it makes a difference. `python -m tests.options` tries more combinations than these tests.
 """
 
 import re
 from collections.abc import Iterator
+from functools import wraps
 from pathlib import Path
 from typing import Any
 from zlib import crc32
@@ -15,8 +15,17 @@ import pytest
 
 from flowctl.base import exit_codes
 from flowctl.cli.command_list import COMMANDS
-from flowctl.cli.frame import effects, lazy
-from flowctl.cli.frame.effects import EFFECTS, Changes, Network, Prints
+from flowctl.cli.frame import lazy
+from flowctl.cli.frame.effects import (
+    Changes,
+    Names,
+    Prints,
+    Purpose,
+    Scope,
+    UnusedWith,
+    UnusedWithout,
+    marks_of,
+)
 from flowctl.cli.frame.flags import BARE, VALUED
 from flowctl.cli.frame.lazy import CheckedCommand
 from tests.options import cases, laws, sample
@@ -24,6 +33,17 @@ from tests.options.laws import Line, commands, options_of
 from tests.options.trials import Trials, open_trials
 
 TESTS = Path(__file__).parents[2]
+EFFECTS = {path: one.effect for path, one in commands().items() if isinstance(one, CheckedCommand)}
+
+
+def _marked[Mark](path: str, kind: type[Mark]) -> list[tuple[str, Mark]]:
+    """Return the marks of a command's parameters, each with the longest name of its parameter."""
+    command = commands()[path]
+    return [
+        (max(one.opts, key=len), mark)
+        for one in command.params
+        for mark in marks_of(command, one, kind)
+    ]
 
 
 @pytest.fixture(scope="module")
@@ -35,8 +55,42 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Trials]:
 
 def test_each_command_declares_its_effect() -> None:
     assert EFFECTS.keys() == commands().keys()
-    assert [path for path, one in commands().items() if not isinstance(one, CheckedCommand)] == []
-    assert {*effects.CHANGES_ONLY_WITH, *effects.NAMES_A_NETWORK} <= EFFECTS.keys()
+
+
+def test_each_argument_declares_what_it_names() -> None:
+    undeclared = [
+        f"{path} {one.name}"
+        for path, command in commands().items()
+        for one in command.params
+        if one.param_type_name == "argument" and len(marks_of(command, one, Names)) != 1
+    ]
+    assert undeclared == []
+
+
+def test_each_option_for_objects_declares_what_it_names() -> None:
+    """Without the mark, `-n` would not be compared with the option, nor would it name a copy."""
+    undeclared = {
+        f"{path} {name}"
+        for path, effect in EFFECTS.items()
+        for name in ("--task", "--processor", "--ran-by", "--into")
+        if effect.is_in_networks
+        and name in options_of(path)
+        and not marks_of(commands()[path], options_of(path)[name], Names)
+    }
+    assert undeclared == {"add socket --task", "update socket --task"}  # these name functions
+
+
+def test_each_selection_of_a_change_declares_that_it_narrows() -> None:
+    """Without the mark, an empty value would select everything."""
+    narrowing = {"--processor", "--type", "--since", "--before", "--tag", "--ran-by"}
+    undeclared = [
+        f"{path} {name}"
+        for path, effect in EFFECTS.items()
+        for name in narrowing & options_of(path).keys()
+        if effect.changes is Changes.SELECTED
+        and Purpose.NARROWS not in marks_of(commands()[path], options_of(path)[name], Purpose)
+    ]
+    assert undeclared == []
 
 
 def test_each_global_option_has_a_law() -> None:
@@ -153,7 +207,9 @@ def _without_function(path: str, monkeypatch: pytest.MonkeyPatch) -> tuple[str, 
     command = command.commands[inner] if inner else command
     assert command is commands()[path], "the trials would run another object"
     calls: list[Any] = []
-    monkeypatch.setattr(command, "callback", lambda **given: calls.append(given))
+    monkeypatch.setattr(
+        command, "callback", wraps(command.callback)(lambda **given: calls.append(given))
+    )
     return _shortest_line(path), calls
 
 
@@ -174,13 +230,13 @@ def test_the_frame_guards_commands_that_are_not_run_here(
     line, calls = _without_function(path, monkeypatch)
     outcome = run(f"{line} --filter x --context x")
     changes = EFFECTS[path].changes in (Changes.SELECTED, Changes.ALL)
-    if changes and path not in effects.CHANGES_ONLY_WITH:
+    if changes and Purpose.ENABLES_CHANGE not in [mark for _, mark in _marked(path, Purpose)]:
         assert (outcome.is_refused, calls) == (True, [])
     else:
         assert calls
         assert outcome.warns_of("--filter")
         assert outcome.warns_of("--context")
-    if EFFECTS[path].network is Network.UNUSED:
+    if EFFECTS[path].scope in (Scope.CLUSTER, Scope.ANYWHERE):
         assert "-n x" in run(f"{line} -n x").err
 
 
@@ -212,7 +268,9 @@ class TestChecksComeBeforeChanges:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("path", sorted({*effects.UNUSED_WITH, *effects.UNUSED_WITHOUT}))
+@pytest.mark.parametrize(
+    "path", [path for path in EFFECTS if _marked(path, UnusedWith) or _marked(path, UnusedWithout)]
+)
 def test_an_option_that_another_makes_useless_is_named(
     run: Trials, path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -222,13 +280,13 @@ def test_an_option_that_another_makes_useless_is_named(
         is_complete = " " in name or options_of(path)[name].is_flag
         return name if is_complete else f"{name} {'lr' if name == '--orient' else 3}"
 
-    for option, others in effects.UNUSED_WITH.get(path, {}).items():
-        for other in others:
+    for option, others in _marked(path, UnusedWith):
+        for other in others.options:
             warnings = run(f"{line} {given(option)} {given(other)}").err
             assert f"{option} has no effect with {other}" in warnings
-    for option, needed in effects.UNUSED_WITHOUT.get(path, {}).items():
+    for option, needed in _marked(path, UnusedWithout):
         assert run(f"{line} {given(option)}").warns_of(option)
-        assert not run(f"{line} {given(option)} {given(needed[0])}").warns_of(option)
+        assert not run(f"{line} {given(option)} {given(needed.options[0])}").warns_of(option)
 
 
 @pytest.mark.slow
@@ -280,6 +338,7 @@ class TestExamples:
         assert run("-n depot pause price -n ''").is_refused
 
     def test_a_repeated_argument_is_not_sent_twice(self, run: Trials) -> None:
+        run("send shop/price.do --arg x=0")  # the first send of a process gets another ID
         send = "send shop/price.do --arg x=1"
         assert run(f"{send} --arg x=1") == run(send)
         assert run(f"{send} --arg x=2").is_refused
@@ -315,6 +374,34 @@ class TestExamples:
         assert outcome.code == exit_codes.OK
         warnings = [text for text in outcome.err.splitlines() if "has no effect" in text]
         assert warnings == ([f"warning: {warning}"] if warning else [])
+
+    @pytest.mark.parametrize(
+        ("line", "where"),
+        [
+            ("ls apps", "on networks"),
+            ("get apps", "on networks"),
+            ("ls agents", "on agents"),
+            ("pause agent h1", "on agents"),
+            ("resume agent/h1", "on agents"),
+            ("pause app shop", "on what belongs to shop"),
+            ("top page/shop/main", "on what belongs to shop"),
+            ("pause hosts price", ""),
+            ("copy network depot other", ""),
+        ],
+    )
+    def test_the_network_is_compared_with_what_an_argument_names(
+        self, run: Trials, line: str, where: str
+    ) -> None:
+        errors = run(f"{line} -n depot").err.splitlines()
+        warnings = [text for text in errors if "has no effect" in text]
+        assert warnings == ([f"warning: -n depot has no effect {where}"] if where else [])
+
+    def test_a_name_that_looks_like_a_kind_is_a_name(self, run: Trials) -> None:
+        assert run("pause tasks -n ''").code == exit_codes.NOT_FOUND
+
+    @pytest.mark.parametrize("line", ["delete calls -y", "gc calls", "gc trash"])
+    def test_a_kind_names_no_objects(self, run: Trials, line: str) -> None:
+        assert "-n is empty: nothing was changed" in run(f"{line} -n ''").err
 
     def test_contradicting_options_are_refused(self, run: Trials) -> None:
         for line in (

@@ -9,7 +9,6 @@ from flowctl import Flow
 from flowctl.base import exit_codes
 from flowctl.base.config.settings import load
 from flowctl.base.system import ssh_calls
-from flowctl.cli.frame.effects import EFFECTS
 from flowctl.cli.frame.output import save
 from flowctl.cli.frame.session import read_bytes, read_text
 from flowctl.cli.ssh import client, forwarding
@@ -19,6 +18,7 @@ from flowctl.model.networks.secret import EnvFile
 from flowctl.services.control import without_cluster
 from flowctl.services.local import private_instances
 from flowctl.services.sources import env_files, project_code
+from tests.options.laws import commands
 from tests.support.command import Command
 
 ADDRESS = "deploy@127.0.0.1:1"
@@ -80,7 +80,7 @@ def test_a_private_instance_ignores_the_address(tmp_path: Path) -> None:
 
 
 def test_the_lists_name_existing_commands() -> None:
-    known = {*EFFECTS, *(command.partition(" ")[0] for command in EFFECTS)}
+    known = {*commands(), *(command.partition(" ")[0] for command in commands())}
     assert {form.partition(" --")[0] for form in forwarding.HERE | forwarding.UNAVAILABLE} <= known
 
 

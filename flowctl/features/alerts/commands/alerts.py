@@ -7,6 +7,7 @@ import typer
 from flowctl.base import exit_codes
 from flowctl.base.text.formatting import plural
 from flowctl.cli.frame import given_network
+from flowctl.cli.frame.effects import Changes, Names, Prints, Scope, UnusedWith, argument
 from flowctl.cli.frame.lazy import ListGroup, command_app
 from flowctl.cli.frame.output import emit, print_message, show_done, show_table
 from flowctl.cli.frame.output_filters import check_columns
@@ -21,16 +22,24 @@ from flowctl.services.object_names import refuse_unknown
 lazy from flowctl.features.alerts.services import alerts as service
 lazy from flowctl.features.alerts.services import stored_channels
 
-app = command_app(cls=ListGroup)
+app = command_app(cls=ListGroup, scope=Scope.CLUSTER)
 
-_ChannelName = Annotated[str, typer.Argument(metavar="NAME", help="Name of the channel.")]
+_ChannelName = Annotated[str, argument(Names.VALUE, "NAME", "Name of the channel.")]
 
 
-@app.command(name="ls", epilog=("flowctl alerts\nflowctl alerts ls --exit-code"))
+@app.command(
+    "ls",
+    Changes.NOTHING,
+    Prints.LISTING,
+    Scope.NETWORKS,
+    epilog="flowctl alerts\nflowctl alerts ls --exit-code",
+)
 def ls(
     ctx: typer.Context,
     exit_code: Annotated[
-        bool, typer.Option("--exit-code", help="Exit with code 8 if there are active alerts.")
+        bool,
+        typer.Option("--exit-code", help="Exit with code 8 if there are active alerts."),
+        UnusedWith("--watch"),
     ] = False,
     follow: Watch = False,
 ) -> None:
@@ -47,7 +56,12 @@ def ls(
         raise typer.Exit(exit_codes.UNHEALTHY)
 
 
-@app.command(name="rules", epilog=("flowctl alerts rules\nflowctl alerts rules --text"))
+@app.command(
+    "rules",
+    Changes.NOTHING,
+    Prints.LISTING,
+    epilog="flowctl alerts rules\nflowctl alerts rules --text",
+)
 def rules(
     ctx: typer.Context,
     text: Annotated[
@@ -63,11 +77,11 @@ def rules(
             show_table(rules_view(service.rules(control), control.clock.now()), session.flags)
 
 
-@app.command(name="set", epilog="flowctl alerts set rules.toml")
+@app.command("set", Changes.SELECTED, epilog="flowctl alerts set rules.toml")
 def set_(
     ctx: typer.Context,
     file: Annotated[
-        str, typer.Argument(metavar="FILE|-", help="TOML file with the rules; - reads stdin.")
+        str, argument(Names.PATH, "FILE|-", "TOML file with the rules; - reads stdin.")
     ],
 ) -> None:
     """Replace the custom alert rules; an empty file restores the defaults."""
@@ -86,7 +100,7 @@ def set_(
         print_message(session.flags, "all alert rules are disabled")
 
 
-@app.command(name="channels", epilog="flowctl alerts channels")
+@app.command("channels", Changes.NOTHING, Prints.LISTING, epilog="flowctl alerts channels")
 def list_channels(ctx: typer.Context) -> None:
     """List the channels that are stored in the cluster, without their passwords."""
     session = session_of(ctx)
@@ -95,7 +109,8 @@ def list_channels(ctx: typer.Context) -> None:
 
 
 @app.command(
-    name="set-channel",
+    "set-channel",
+    Changes.SELECTED,
     epilog="flowctl alerts set-channel chat\nflowctl alerts set-channel mail < url.txt",
 )
 def set_channel(ctx: typer.Context, name: _ChannelName) -> None:
@@ -115,7 +130,7 @@ def set_channel(ctx: typer.Context, name: _ChannelName) -> None:
     show_done(session.flags, "channel", name, sentence, {"address": channel.address})
 
 
-@app.command(name="rm-channel", epilog="flowctl alerts rm-channel chat")
+@app.command("rm-channel", Changes.SELECTED, epilog="flowctl alerts rm-channel chat")
 def delete_channel(ctx: typer.Context, name: _ChannelName) -> None:
     """Delete a stored channel."""
     session = session_of(ctx)
@@ -124,13 +139,15 @@ def delete_channel(ctx: typer.Context, name: _ChannelName) -> None:
     show_done(session.flags, "channel", name, f"channel {name} deleted", {"done": "deleted"})
 
 
-@app.command(name="test", epilog="flowctl alerts test\nflowctl alerts test chat")
+@app.command(
+    "test", Changes.SELECTED, Prints.LISTING, epilog="flowctl alerts test\nflowctl alerts test chat"
+)
 def try_channels(
     ctx: typer.Context,
     channel: Annotated[
         str,
-        typer.Argument(
-            metavar="[CHANNEL]", help="Name of the channel to test, or a part of it. Default: all."
+        argument(
+            Names.VALUE, "[CHANNEL]", "Name of the channel to test, or a part of it. Default: all."
         ),
     ] = "",
 ) -> None:

@@ -14,6 +14,7 @@ from flowctl.base.clock import SystemClock
 from flowctl.base.config.settings import redact
 from flowctl.base.system.files import open_atomically
 from flowctl.base.text.formatting import plural, size
+from flowctl.cli.frame.effects import Changes, Names, Scope, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_sheet
 from flowctl.cli.frame.parameters import Yes
@@ -31,12 +32,14 @@ recover_app = command_app()
 
 
 @app.command(
-    name="backup",
+    "backup",
+    Changes.NEW,
+    scope=Scope.ANYWHERE,
     epilog="flowctl backup flowctl.backup\nflowctl backup - | ssh vault 'cat > flowctl.backup'",
 )
 def backup(
     ctx: typer.Context,
-    file: Annotated[str, typer.Argument(metavar="FILE", help="File to write; - for stdout.")],
+    file: Annotated[str, argument(Names.PATH, "FILE", "File to write; - for stdout.")],
 ) -> None:
     """Back up the database, the messages in queues and FLOWCTL_FILES, while everything runs.
 
@@ -91,12 +94,14 @@ def _output(file: str) -> Iterator[BinaryIO]:
 
 
 @recover_app.command(
-    name="recover",
+    "recover",
+    Changes.ALL,
+    scope=Scope.CLUSTER,
     epilog="flowctl recover flowctl.backup --dry-run\nflowctl recover flowctl.backup --replace",
 )
 def recover(
     ctx: typer.Context,
-    file: Annotated[str, typer.Argument(metavar="FILE", help="Backup to read; - for stdin.")],
+    file: Annotated[str, argument(Names.PATH, "FILE", "Backup to read; - for stdin.")],
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Check the backup and show what it contains.")
     ] = False,

@@ -7,6 +7,7 @@ import typer
 from flowctl.base.text.formatting import first_of
 from flowctl.cli.commands.networks import await_network
 from flowctl.cli.frame.completion import complete_network, complete_processor
+from flowctl.cli.frame.effects import Changes, Names, argument
 from flowctl.cli.frame.kinds import KindGroup
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
@@ -23,19 +24,15 @@ app = command_app(cls=KindGroup)
 
 
 @app.command(
-    name="processor",
+    "processor",
+    Changes.NEW,
     epilog="flowctl copy processor price price2\nflowctl copy processor shop/price test/price",
 )
 def processor(
     ctx: typer.Context,
-    name: Annotated[
-        str,
-        typer.Argument(
-            metavar="NAME", help="Processor to copy.", autocompletion=complete_processor
-        ),
-    ],
+    name: Annotated[str, argument(Names.OBJECT, "NAME", "Processor to copy.", complete_processor)],
     target: Annotated[
-        str, typer.Argument(metavar="NEW", help="Name of the copy, or NETWORK/NAME.")
+        str, argument(Names.DESTINATION, "NEW", "Name of the copy, or NETWORK/NAME.")
     ],
     wait: Wait = False,
     timeout: Timeout = "",
@@ -63,14 +60,11 @@ def processor(
             print_message(session.flags, outcome)
 
 
-@app.command(name="network", epilog="flowctl copy network shop test --wait")
+@app.command("network", Changes.NEW, epilog="flowctl copy network shop test --wait")
 def network(
     ctx: typer.Context,
-    name: Annotated[
-        str,
-        typer.Argument(metavar="NAME", help="Network to copy.", autocompletion=complete_network),
-    ],
-    target: Annotated[str, typer.Argument(metavar="NEW", help="Name of the copy.")],
+    name: Annotated[str, argument(Names.NETWORK, "NAME", "Network to copy.", complete_network)],
+    target: Annotated[str, argument(Names.NEW_NETWORK, "NEW", "Name of the copy.")],
     wait: Wait = False,
     timeout: Timeout = "",
 ) -> None:

@@ -8,6 +8,7 @@ import typer
 
 from flowctl.cli.commands.recipe import warn
 from flowctl.cli.frame.completion import complete_address
+from flowctl.cli.frame.effects import Changes, Names, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import show_done
 from flowctl.cli.frame.parameters import Yes
@@ -25,16 +26,12 @@ lazy from flowctl.services.networks import recipes
 app = command_app()
 
 
-@app.command(name="edit", epilog="flowctl edit processor price")
+@app.command("edit", Changes.SELECTED, epilog="flowctl edit processor price")
 def edit(
     ctx: typer.Context,
     what: Annotated[
         list[str],
-        typer.Argument(
-            metavar="KIND NAME",
-            help="Object as KIND NAME or KIND/NAME.",
-            autocompletion=complete_address,
-        ),
+        argument(Names.ADDRESS, "KIND NAME", "Object as KIND NAME or KIND/NAME.", complete_address),
     ],
     yes: Yes = False,
 ) -> None:

@@ -6,6 +6,7 @@ import typer
 
 from flowctl.cli.commands.recipe import carry_out, confirm, show_plans
 from flowctl.cli.frame.completion import complete_processor
+from flowctl.cli.frame.effects import Changes, Names, Prints, Purpose, Scope, UnusedWith, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_sheet, show_table
 from flowctl.cli.frame.parameters import Timeout, Wait, Yes
@@ -16,27 +17,24 @@ from flowctl.services.object_names import the_network
 lazy from flowctl.services.editing import library
 lazy from flowctl.services.networks import recipes
 
-app = command_app(group=True)
+app = command_app(group=True, scope=Scope.CLUSTER)
 
 Entry = Annotated[
-    str,
-    typer.Argument(
-        metavar="NAME[@VERSION]", help="Name of the entry (default: its newest version)."
-    ),
+    str, argument(Names.VALUE, "NAME[@VERSION]", "Name of the entry (default: its newest version).")
 ]
 
 
-@app.command(name="ls", epilog="flowctl library ls")
+@app.command("ls", Changes.NOTHING, Prints.LISTING, epilog="flowctl library ls")
 def ls(ctx: typer.Context) -> None:
     """List the entries, and the processors in networks that use an older version of one."""
     _list(session_of(ctx), "")
 
 
-@app.command(name="search", epilog="flowctl library search csv")
+@app.command("search", Changes.NOTHING, Prints.LISTING, epilog="flowctl library search csv")
 def search(
     ctx: typer.Context,
     words: Annotated[
-        list[str], typer.Argument(metavar="WORD...", help="Words in names, descriptions or code.")
+        list[str], argument(Names.VALUE, "WORD...", "Words in names, descriptions or code.")
     ],
 ) -> None:
     """List the entries that contain all of these words."""
@@ -50,7 +48,7 @@ def _list(session: Session, text: str) -> None:
         show_table(view.entries(entries, outdated, control.clock.now()), session.flags)
 
 
-@app.command(name="show", epilog="flowctl library show http-request")
+@app.command("show", Changes.NOTHING, epilog="flowctl library show http-request")
 def show(ctx: typer.Context, name: Entry) -> None:
     """Show an entry: its sockets with their parameters, and its recipe."""
     session = session_of(ctx)
@@ -60,19 +58,17 @@ def show(ctx: typer.Context, name: Entry) -> None:
 
 
 @app.command(
-    name="add",
+    "add",
+    Changes.NEW,
+    scope=Scope.NETWORK,
     epilog='flowctl library add rows shop/parse shop/store --description "parse and store rows"',
 )
 def add(
     ctx: typer.Context,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the entry.")],
+    name: Annotated[str, argument(Names.VALUE, "NAME", "Name of the entry.")],
     processors: Annotated[
         list[str],
-        typer.Argument(
-            metavar="PROCESSOR...",
-            help="Processors of one network.",
-            autocompletion=complete_processor,
-        ),
+        argument(Names.OBJECT, "PROCESSOR...", "Processors of one network.", complete_processor),
     ],
     description: Annotated[
         str, typer.Option("--description", help="What it does (default: that of the processors).")
@@ -90,10 +86,10 @@ def add(
         show_done(session.flags, "library", entry.name, sentence, {"number": entry.version})
 
 
-@app.command(name="delete", epilog="flowctl library delete rows")
+@app.command("delete", Changes.SELECTED, epilog="flowctl library delete rows")
 def delete(
     ctx: typer.Context,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the entry.")],
+    name: Annotated[str, argument(Names.VALUE, "NAME", "Name of the entry.")],
     yes: Yes = False,
 ) -> None:
     """Delete an entry with all of its versions; processors made from it remain."""
@@ -112,14 +108,19 @@ DryRun = Annotated[
 
 
 @app.command(
-    name="insert",
+    "insert",
+    Changes.NEW,
+    scope=Scope.NETWORK,
     epilog="flowctl library insert http-request --into shop --as fetch",
 )
 def insert(
     ctx: typer.Context,
     name: Entry,
     into: Annotated[
-        str, typer.Option("--into", metavar="NETWORK", help="Network (default: the only one).")
+        str,
+        typer.Option("--into", metavar="NETWORK", help="Network (default: the only one)."),
+        Names.NETWORK,
+        Purpose.SELECTS,
     ] = "",
     new_name: Annotated[
         str,
@@ -128,8 +129,8 @@ def insert(
         ),
     ] = "",
     dry_run: DryRun = False,
-    wait: Wait = False,
-    timeout: Timeout = "",
+    wait: Annotated[Wait, UnusedWith("--dry-run")] = False,
+    timeout: Annotated[Timeout, UnusedWith("--dry-run")] = "",
 ) -> None:
     """Insert the processors of an entry into a network.
 
@@ -154,15 +155,18 @@ def insert(
             )
 
 
-@app.command(name="update", epilog="flowctl library update shop/fetch")
+@app.command(
+    "update", Changes.SELECTED, scope=Scope.NETWORK, epilog="flowctl library update shop/fetch"
+)
 def update(
     ctx: typer.Context,
     processor: Annotated[
         str,
-        typer.Argument(
-            metavar="PROCESSOR",
-            help="Processor that was inserted from the library.",
-            autocompletion=complete_processor,
+        argument(
+            Names.OBJECT,
+            "PROCESSOR",
+            "Processor that was inserted from the library.",
+            complete_processor,
         ),
     ],
     overwrite: Annotated[
@@ -170,8 +174,8 @@ def update(
     ] = False,
     dry_run: DryRun = False,
     yes: Yes = False,
-    wait: Wait = False,
-    timeout: Timeout = "",
+    wait: Annotated[Wait, UnusedWith("--dry-run")] = False,
+    timeout: Annotated[Timeout, UnusedWith("--dry-run")] = "",
 ) -> None:
     """Replace a processor by the newest version of its entry.
 

@@ -15,6 +15,7 @@ import typer
 from flowctl.base.system.polling import poll
 from flowctl.base.text.formatting import age, clock_time, harmless
 from flowctl.cli.frame.completion import complete_network, complete_processor
+from flowctl.cli.frame.effects import Changes, Names, UnusedWith, UnusedWithout, argument
 from flowctl.cli.frame.flags import Flags, colorful
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, emit_json, emit_styled, json_text, print_message
@@ -42,6 +43,7 @@ lazy from flowctl.services.networks import networks
 
 app = command_app()
 _PAUSE = 1.0
+_ONLY_FOR_DRAWINGS = UnusedWith("--output dot", "--output mermaid", "--output json")
 
 
 class Form(StrEnum):
@@ -69,6 +71,7 @@ Direction = Annotated[
     typer.Option(
         "--orient", help="Direction: left to right or top to bottom (default: automatic)."
     ),
+    _ONLY_FOR_DRAWINGS,
 ]
 At = Annotated[
     str,
@@ -82,17 +85,17 @@ At = Annotated[
 
 
 @app.command(
-    name="graph",
-    epilog="flowctl graph shop --live\nflowctl graph shop --at 03:10",
+    "graph", Changes.NOTHING, epilog="flowctl graph shop --live\nflowctl graph shop --at 03:10"
 )
 def graph(
     ctx: typer.Context,
     network: Annotated[
         str,
-        typer.Argument(
-            metavar="[NETWORK]",
-            help="App or network to draw (default: the only one).",
-            autocompletion=complete_network,
+        argument(
+            Names.NETWORK,
+            "[NETWORK]",
+            "App or network to draw (default: the only one).",
+            complete_network,
         ),
     ] = "",
     output: Annotated[
@@ -103,10 +106,13 @@ def graph(
         typer.Option(
             "--width", help="Width in columns; 0: unlimited (default: that of the terminal).", min=0
         ),
+        _ONLY_FOR_DRAWINGS,
     ] = None,
     focus: Focus = "",
     hops: Annotated[
-        int, typer.Option("--hops", help="With --focus: maximum distance in steps.", min=0)
+        int,
+        typer.Option("--hops", help="With --focus: maximum distance in steps.", min=0),
+        UnusedWithout("--focus"),
     ] = 1,
     orient: Direction = None,
     sockets: Annotated[
@@ -115,6 +121,7 @@ def graph(
     live: Annotated[
         bool,
         typer.Option("--live", help="Include current metrics; on a terminal, update every second."),
+        UnusedWith("--output dot", "--output mermaid"),
     ] = False,
     at: At = "",
 ) -> None:

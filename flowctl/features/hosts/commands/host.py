@@ -10,6 +10,7 @@ import typer
 from flowctl.base import exit_codes
 from flowctl.base.clock import SystemClock
 from flowctl.cli.commands.users import check_new
+from flowctl.cli.frame.effects import Changes, Names, Prints, Purpose, Scope, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.management import Management, management_address
 from flowctl.cli.frame.output import print_message, show_table
@@ -48,14 +49,15 @@ lazy from flowctl.features.hosts.services import (
 lazy from flowctl.features.hosts.services.servers import server_context
 lazy from flowctl.services.access import contexts
 
-app = command_app(group=True)
+app = command_app(group=True, scope=Scope.CLUSTER)
 
 AllHosts = Annotated[
     list[str] | None,
-    typer.Argument(
-        metavar="[HOST]...",
-        help="All hosts that use the passwords (default: all of the cluster).",
-        autocompletion=complete_host,
+    argument(
+        Names.VALUE,
+        "[HOST]...",
+        "All hosts that use the passwords (default: all of the cluster).",
+        complete_host,
     ),
 ]
 DaemonAccount = Annotated[
@@ -65,6 +67,7 @@ DaemonAccount = Annotated[
         metavar="NAME",
         help="Account of daemons (default: the users in your URLs, and the accounts of hosts).",
     ),
+    Purpose.NARROWS,
 ]
 UrlFile = Annotated[
     str,
@@ -73,22 +76,32 @@ UrlFile = Annotated[
     ),
 ]
 
-app.command(name="install", cls=ServersCommand, epilog=install_command.EXAMPLES)(
-    install_command.install
+app.command(
+    "install", Changes.SELECTED, Prints.LISTING, cls=ServersCommand, epilog=install_command.EXAMPLES
+)(install_command.install)
+app.command("upgrade", Changes.SELECTED, Prints.LISTING, epilog=host_upgrade.EXAMPLES)(
+    host_upgrade.upgrade
 )
-app.command(name="upgrade", epilog=host_upgrade.EXAMPLES)(host_upgrade.upgrade)
-app.command(name="recover", cls=ServersCommand, epilog=host_recover.EXAMPLES)(host_recover.recover)
+app.command(
+    "recover", Changes.ALL, Prints.LISTING, cls=ServersCommand, epilog=host_recover.EXAMPLES
+)(host_recover.recover)
 
 
-@app.command(name="status", epilog="flowctl host status\nflowctl host status @gpu")
+@app.command(
+    "status",
+    Changes.NOTHING,
+    Prints.LISTING,
+    epilog="flowctl host status\nflowctl host status @gpu",
+)
 def status(
     ctx: typer.Context,
     hosts: Annotated[
         list[str] | None,
-        typer.Argument(
-            metavar="[HOST]...",
-            help="Hosts or @GROUPs to check (default: all of the cluster).",
-            autocompletion=complete_host,
+        argument(
+            Names.VALUE,
+            "[HOST]...",
+            "Hosts or @GROUPs to check (default: all of the cluster).",
+            complete_host,
         ),
     ] = None,
     key: Key = "",
@@ -129,7 +142,9 @@ def _targets_without_database(
 
 
 @app.command(
-    name="passwd",
+    "passwd",
+    Changes.SELECTED,
+    Prints.LISTING,
     epilog="flowctl host passwd --dry-run\nflowctl host passwd --out new.env",
 )
 def passwd(
@@ -219,7 +234,10 @@ def _check_all_changed(session: Session, outcomes: list[HostOutcome]) -> None:
 
 
 @app.command(
-    name="remove", epilog="flowctl host remove host2 --purge\nflowctl host remove host3 --force"
+    "remove",
+    Changes.SELECTED,
+    Prints.LISTING,
+    epilog="flowctl host remove host2 --purge\nflowctl host remove host3 --force",
 )
 def remove(
     ctx: typer.Context,

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from flowctl.base import exit_codes
 from flowctl.base.clock import SystemClock
 from flowctl.base.config.paths import expand
+from flowctl.cli.frame.effects import Names, argument
 from flowctl.cli.frame.output import print_message, show_table
 from flowctl.cli.frame.output_filters import check_columns
 from flowctl.cli.frame.session import Session, session_of
@@ -34,10 +35,8 @@ lazy from flowctl.services.access import accounts, secret_values
 
 Hosts = Annotated[
     list[str],
-    typer.Argument(
-        metavar="HOST...",
-        help="Hosts as for ssh, [USER@]HOST[:PORT], or @GROUP.",
-        autocompletion=complete_host,
+    argument(
+        Names.VALUE, "HOST...", "Hosts as for ssh, [USER@]HOST[:PORT], or @GROUP.", complete_host
     ),
 ]
 Key = Annotated[str, typer.Option("--key", help="SSH private key file (default: as ssh chooses).")]

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from flowctl.base.config.settings import load
 from flowctl.base.text.formatting import first_of
+from flowctl.cli.frame.effects import Purpose
 from flowctl.cli.frame.output import print_message
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
@@ -83,6 +84,7 @@ Slots = Annotated[
 Labels = Annotated[
     list[str] | None,
     typer.Option("--label", metavar="KEY=VALUE", help="Label of the agent (repeatable)."),
+    Purpose.KEYED,
 ]
 Scheduler = Annotated[
     bool | None,

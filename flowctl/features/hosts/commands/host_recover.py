@@ -10,6 +10,7 @@ import typer
 from msgspec.structs import replace
 
 from flowctl.base.config.paths import expand
+from flowctl.cli.frame.effects import Names, Purpose, argument
 from flowctl.cli.frame.output import print_message
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
@@ -36,10 +37,8 @@ EXAMPLES = (
 
 FurtherHosts = Annotated[
     list[str] | None,
-    typer.Argument(
-        metavar="[HOST]...",
-        help="Hosts to install besides the surviving ones.",
-        autocompletion=complete_host,
+    argument(
+        Names.VALUE, "[HOST]...", "Hosts to install besides the surviving ones.", complete_host
     ),
 ]
 Servers = Annotated[
@@ -58,6 +57,7 @@ Source = Annotated[
         metavar="BACKUP",
         help="A file, a host, HOST:/FILE or s3://BUCKET/PREFIX (default: the newest on the hosts).",
     ),
+    Purpose.SELECTS,
 ]
 RecoveryKey = Annotated[
     str,

@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.cli.frame.effects import Names, argument
 from flowctl.cli.frame.output import print_message
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
@@ -25,10 +26,11 @@ def upgrade(
     ctx: typer.Context,
     hosts: Annotated[
         list[str] | None,
-        typer.Argument(
-            metavar="[HOST]...",
-            help="Hosts as for ssh, [USER@]HOST[:PORT], or @GROUP (default: all).",
-            autocompletion=complete_host,
+        argument(
+            Names.VALUE,
+            "[HOST]...",
+            "Hosts as for ssh, [USER@]HOST[:PORT], or @GROUP (default: all).",
+            complete_host,
         ),
     ] = None,
     backups: Backups = "",

@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from flowctl.base.clock import SystemClock
+from flowctl.cli.frame.effects import Changes, Names, Prints, Purpose, Scope, UnusedWith, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, is_given, print_message, show_table, warn_ignored
 from flowctl.cli.frame.parameters import Yes
@@ -13,31 +14,37 @@ from flowctl.cli.frame.session import session_of
 from flowctl.output.render.cluster.health import units as units_view
 lazy from flowctl.features.hosts.services import subordinate_ids, systemd_units
 
-app = command_app(group=True)
+app = command_app(group=True, scope=Scope.CLUSTER)
 
 Programs = Annotated[
     list[str] | None,
-    typer.Argument(
-        metavar="[agentd|schedulerd|api|podman]...",
-        help="Services (default: agentd and schedulerd). podman lets the agent run containers.",
+    argument(
+        Names.VALUE,
+        "[agentd|schedulerd|api|podman]...",
+        "Services (default: agentd and schedulerd). podman lets the agent run containers.",
     ),
 ]
 Root = Annotated[
     Path,
     typer.Option("--root", help="Root folder for the unit files; services start only if it is /."),
+    Purpose.SELECTS,
 ]
 
 
 @app.command(
-    name="install",
+    "install",
+    Changes.SELECTED,
+    Prints.TEXT,
     epilog="flowctl service install agentd --print\nflowctl service install podman",
 )
 def install(
     ctx: typer.Context,
     programs: Programs = None,
-    root: Root = Path("/"),
+    root: Annotated[Root, UnusedWith("--print")] = Path("/"),
     enable: Annotated[
-        bool, typer.Option("--enable/--no-enable", help="Start the services now and at boot.")
+        bool,
+        typer.Option("--enable/--no-enable", help="Start the services now and at boot."),
+        UnusedWith("--print"),
     ] = True,
     show: Annotated[
         bool, typer.Option("--print", help="Print the unit files without installing them.")
@@ -78,7 +85,7 @@ def _unit_texts(program: str) -> list[str]:
     return [f"# {systemd_units.TARGET / name}\n{text}" for name, text in texts.items()]
 
 
-@app.command(name="uninstall", epilog="flowctl service uninstall agentd")
+@app.command("uninstall", Changes.SELECTED, Prints.TEXT, epilog="flowctl service uninstall agentd")
 def uninstall(
     ctx: typer.Context, programs: Programs = None, root: Root = Path("/"), yes: Yes = False
 ) -> None:
@@ -94,7 +101,7 @@ def uninstall(
         print_message(session.flags, "no units installed")
 
 
-@app.command(name="status", epilog="flowctl service status")
+@app.command("status", Changes.NOTHING, Prints.LISTING, epilog="flowctl service status")
 def status(ctx: typer.Context) -> None:
     """Show the state of the systemd units."""
     session = session_of(ctx)

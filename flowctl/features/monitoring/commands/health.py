@@ -7,6 +7,7 @@ import typer
 from flowctl.base import exit_codes
 from flowctl.base.text.formatting import age, harmless, plural
 from flowctl.cli.frame.completion import complete_task_or_processor
+from flowctl.cli.frame.effects import Changes, Names, Prints, Scope, argument
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.management import Management, management_address
@@ -32,7 +33,7 @@ doctor_app = command_app()
 _MOST_WAITS = 3
 
 
-@status_app.command(name="status", epilog="flowctl status")
+@status_app.command("status", Changes.NOTHING, epilog="flowctl status")
 def show_status(ctx: typer.Context, management: Management = "") -> None:
     """Show an overview of the cluster; exit with code 8 if it has problems other than failed calls."""  # noqa: E501
     session = session_of(ctx)
@@ -115,22 +116,26 @@ def _count(number: int | None) -> str:
     return "?" if number is None else f"{number:,}"
 
 
-@why_app.command(name="why", epilog="flowctl why price\nflowctl why daily 2026-12-29")
+@why_app.command(
+    "why", Changes.NOTHING, Prints.LISTING, epilog="flowctl why price\nflowctl why daily 2026-12-29"
+)
 def why(
     ctx: typer.Context,
     name: Annotated[
         str,
-        typer.Argument(
-            metavar="TASK|PROCESSOR",
-            help="Name of a task or processor.",
-            autocompletion=complete_task_or_processor,
+        argument(
+            Names.OBJECT,
+            "TASK|PROCESSOR",
+            "Name of a task or processor.",
+            complete_task_or_processor,
         ),
     ],
     period: Annotated[
         str,
-        typer.Argument(
-            metavar="[PERIOD]",
-            help="Explain this period or day of its schedule, such as 2026-12-29.",
+        argument(
+            Names.VALUE,
+            "[PERIOD]",
+            "Explain this period or day of its schedule, such as 2026-12-29.",
         ),
     ] = "",
 ) -> None:
@@ -159,7 +164,9 @@ def _indent(text: str) -> str:
     return text.replace("\n", "\n    ")
 
 
-@doctor_app.command(name="doctor", epilog="flowctl doctor")
+@doctor_app.command(
+    "doctor", Changes.NOTHING, Prints.LISTING, Scope.CLUSTER, epilog="flowctl doctor"
+)
 def examine(ctx: typer.Context, management: Management = "") -> None:
     """Check this installation; exit with code 8 if a check fails."""
     session = session_of(ctx)

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.cli.frame.effects import Changes, Names, Prints, Purpose, argument
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
@@ -42,22 +43,27 @@ TABLES = (*USUAL, "tasks")
 
 
 @app.command(
-    name="top",
+    "top",
+    Changes.NOTHING,
+    Prints.LISTING,
     epilog="flowctl top tasks --watch\nflowctl top processor/price --since 1h",
 )
 def top(
     ctx: typer.Context,
     what: Annotated[
         str,
-        typer.Argument(
-            metavar="[hosts|processors|queues|tasks|KIND/NAME]",
-            help="Table to show (default: all but tasks), "
+        argument(
+            Names.ADDRESS,
+            "[hosts|processors|queues|tasks|KIND/NAME]",
+            "Table to show (default: all but tasks), "
             "or the object or page/APP/NAME to show charts of.",
         ),
     ] = "",
     follow: Watch = False,
     since: Annotated[
-        str, typer.Option("--since", help="Start time of charts, such as 1h (default: 15m).")
+        str,
+        typer.Option("--since", help="Start time of charts, such as 1h (default: 15m)."),
+        Purpose.NARROWS,
     ] = "",
     ran_by: RanBy = "",
 ) -> None:

@@ -5,6 +5,7 @@ from typing import Annotated
 import typer
 
 from flowctl.cli.frame.completion import complete_address
+from flowctl.cli.frame.effects import Changes, Names, Prints, argument
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import show_table, warn_ignored
 from flowctl.cli.frame.parameters import Watch
@@ -21,15 +22,21 @@ lazy from flowctl.features.monitoring.services import trees
 app = command_app()
 
 
-@app.command(name="tree", epilog=("flowctl tree shop\nflowctl tree task/price --users"))
+@app.command(
+    "tree",
+    Changes.NOTHING,
+    Prints.LISTING,
+    epilog="flowctl tree shop\nflowctl tree task/price --users",
+)
 def tree(
     ctx: typer.Context,
     what: Annotated[
         str,
-        typer.Argument(
-            metavar="[APP|KIND/NAME]",
-            help="App or other object (default: all apps).",
-            autocompletion=complete_address,
+        argument(
+            Names.NETWORK_OR_ADDRESS,
+            "[APP|KIND/NAME]",
+            "App or other object (default: all apps).",
+            complete_address,
         ),
     ] = "",
     levels: Annotated[

@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.cli.frame.effects import Changes, Scope
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, print_message, show_object
@@ -22,7 +23,9 @@ _DAY = timedelta(days=1)
 
 
 @app.command(
-    name="report",
+    "report",
+    Changes.NEW,
+    scope=Scope.ANYWHERE,
     epilog="flowctl report\nflowctl report --since 2h --out incident.zip",
 )
 def report(
