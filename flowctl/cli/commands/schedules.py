@@ -35,6 +35,28 @@ Name = Annotated[
         complete_socket,
     ),
 ]
+FirstPeriod = Annotated[
+    str,
+    typer.Option(
+        "--from",
+        help="First period or due time, such as 2026-11-01, 2026-11-01T14:00 or 3d (ago).",
+    ),
+    Purpose.SELECTS,
+    Purpose.ENABLES_CHANGE,
+]
+LastPeriod = Annotated[
+    str,
+    typer.Option("--to", help="Last period or due time, included (default: the latest)."),
+    Purpose.SELECTS,
+]
+AtOnce = Annotated[
+    int | None,
+    typer.Option(
+        "--at-once",
+        min=1,
+        help="Runs that are open at the same time (default: 3; 1 if overlap is not allow).",
+    ),
+]
 Again = Annotated[
     bool, typer.Option("--again", help="Also repeat the periods that have succeeded.")
 ]
@@ -179,28 +201,9 @@ def fire(ctx: typer.Context, socket: Name) -> None:
 def backfill(
     ctx: typer.Context,
     socket: Name,
-    start: Annotated[
-        str,
-        typer.Option(
-            "--from",
-            help="First period or due time, such as 2026-11-01, 2026-11-01T14:00 or 3d (ago).",
-        ),
-        Purpose.SELECTS,
-        Purpose.ENABLES_CHANGE,
-    ] = "",
-    end: Annotated[
-        str,
-        typer.Option("--to", help="Last period or due time, included (default: the latest)."),
-        Purpose.SELECTS,
-    ] = "",
-    at_once: Annotated[
-        int | None,
-        typer.Option(
-            "--at-once",
-            min=1,
-            help="Runs that are open at the same time (default: 3; 1 if overlap is not allow).",
-        ),
-    ] = None,
+    start: FirstPeriod = "",
+    end: LastPeriod = "",
+    at_once: AtOnce = None,
     again: Again = False,
     from_step: FromStep = "",
     dry_run: Annotated[

@@ -66,6 +66,13 @@ Focus = Annotated[
         autocompletion=complete_processor,
     ),
 ]
+Width = Annotated[
+    int | None,
+    typer.Option(
+        "--width", help="Width in columns; 0: unlimited (default: that of the terminal).", min=0
+    ),
+    _ONLY_FOR_DRAWINGS,
+]
 Direction = Annotated[
     Orient | None,
     typer.Option(
@@ -101,13 +108,7 @@ def graph(
     output: Annotated[
         Form | None, typer.Option("-o", "--output", help="Output format (default: text).")
     ] = None,
-    width: Annotated[
-        int | None,
-        typer.Option(
-            "--width", help="Width in columns; 0: unlimited (default: that of the terminal).", min=0
-        ),
-        _ONLY_FOR_DRAWINGS,
-    ] = None,
+    width: Width = None,
     focus: Focus = "",
     hops: Annotated[
         int,
