@@ -26,9 +26,6 @@ def _in_copy(*, has_code: bool = True) -> Iterator[None]:
             for package in ("flowctl", "agentd", "schedulerd"):
                 ignored = shutil.ignore_patterns("__pycache__")
                 shutil.copytree(_TOP / package, Path(folder, package), ignore=ignored)
-        else:
-            Path(folder, "flowctl").mkdir()
-            shutil.copy(_TOP / "flowctl/__init__.py", Path(folder, "flowctl"))  # for the version
 
         for file in (_TOP / "LICENSE", _HERE / "pyproject.toml", _HERE / "backend.py"):
             shutil.copy(file, folder)

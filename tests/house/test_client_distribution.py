@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+import flowctl
 from tests.house.used_imports import ROOT, find_imports, modules_in
 
 FOLDERS = ("client", "celery", "portable/tasks", "portable/django", "state", "broker")
@@ -43,6 +44,12 @@ def test_the_client_is_built_like_the_whole_with_six_of_its_packages() -> None:
     assert required <= {*whole["dependencies"], *extras["postgres"], *extras["s3"]}
     assert len(client["dependencies"]) <= 6
     assert all(any(line.startswith(name) for line in client["dependencies"]) for name in INSTALLED)
+
+
+@pytest.mark.parametrize("folder", [".", ".ci/client"])
+def test_a_build_finds_the_version_without_parsing_code(folder: str) -> None:
+    """Otherwise pip on an older Python reports a SyntaxError instead of the required Python."""
+    assert settings(folder)["project"]["version"] == flowctl.__version__
 
 
 def test_the_extras_of_the_client_add_the_packages_of_the_whole() -> None:
