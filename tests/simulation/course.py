@@ -50,6 +50,12 @@ class Outcome:
     """How many operations took place before the flow ended."""
     crashes: int = 0
     """How many processes crashed."""
+    outages: int = 0
+    """How often a server was unavailable."""
+    claims: int = 0
+    """How many long calls have ended with a claim."""
+    timeouts: int = 0
+    """How many calls a timeout has interrupted."""
     followed: int = 0
     """How many advised commands were run."""
     restarted: int = 0

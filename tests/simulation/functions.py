@@ -120,6 +120,14 @@ class Ledger:
             else:
                 self.append(attempt)
 
+    def cut_short(self, calls: Collection[str], at: float) -> None:
+        """Let the attempts of these calls end at a time, unless they have ended before."""
+        attempts = self.read()
+        self.path.write_text("")
+        for attempt in attempts:
+            cut = replace(attempt, start=min(attempt.start, at), end=min(attempt.end, at))
+            self.append(cut if attempt.call in calls else attempt)
+
 
 class Function:
     """The behaviour of one node. Generated modules call the method with the name of its kind."""

@@ -173,6 +173,27 @@ class Send:
     is_delayed: bool = False
 
 
+@dataclass(frozen=True)
+class Outage:
+    """A time in which no daemon reaches a server."""
+
+    server: str
+    """Either "database" or "broker"."""
+    moves: int
+    """It is due after so many moves."""
+    seconds: float
+    requests: int = 0
+    """So many requests are still answered then."""
+
+
+@dataclass(frozen=True)
+class LongCall:
+    node: str
+    number: int
+    """How often the function of the node has started before."""
+    seconds: float
+
+
 @dataclass
 class Cluster:
     """The stepped workers on which a flow runs; see `workers/`."""
@@ -187,6 +208,10 @@ class Cluster:
     """The most for short calls. With a small one, ten messages fill a worker as thousands otherwise do."""
     crashes: list[int] = field(default_factory=list)
     """A process crashes after each of these numbers of moves; see `workers.stepping.Threads`."""
+    outages: list[Outage] = field(default_factory=list)
+    long_calls: list[LongCall] = field(default_factory=list)
+    claim_after: float = 300.0
+    """The setting of the agent."""
 
 
 @dataclass

@@ -94,10 +94,9 @@ def summary(title: str, outcomes: list[Outcome]) -> Iterator[str]:
         f"{title}: {len(outcomes)} flows, {passed} passed, {len(refused)} refused ({share:.1%}), "
         f"{known} with known faults, {len(broken)} failed"
     )
-    if operations := sum(item.operations for item in outcomes):
-        yield f"{operations:7}  operations"
-    if crashes := sum(item.crashes for item in outcomes):
-        yield f"{crashes:7}  crashes"
+    for name in ("operations", "crashes", "outages", "claims", "timeouts"):
+        if total := sum(getattr(item, name) for item in outcomes):
+            yield f"{total:7}  {name}"
     for label, texts in (("refused", refused), ("not compared", unspecified)):
         for text, count in Counter(texts).most_common():
             yield f"{count:7}  {label}: {text}"

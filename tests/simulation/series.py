@@ -19,6 +19,8 @@ from tests.simulation.release_grammar import draw_releases
 from tests.simulation.request_laws import with_removal
 from tests.simulation.restart_laws import draw_failing, with_restarts
 from tests.simulation.workers.backlogs import with_cluster
+from tests.simulation.workers.long_calls import with_long_calls
+from tests.simulation.workers.outages import with_outages
 from tests.simulation.workers.single_starts import with_single_starts
 
 
@@ -70,6 +72,18 @@ def _choosing(seed: int) -> Flow:
     return with_cluster(flow) if seed % 5 == 0 else flow
 
 
+def _on_workers(seed: int) -> Flow:
+    """Return a flow on stepped workers. By its seed it is plain, combined, starts once, or is disturbed."""
+    kinds = ("workers", "combined-workers", "workers", "single-starts", "disturbed-workers")
+    return SERIES[kinds[seed % 5]](seed)
+
+
+def _with_long_calls(seed: int) -> Flow:
+    """Return a flow with long calls. By its seed it also has outages."""
+    flow = with_long_calls(_on_workers(seed))
+    return with_outages(flow) if seed % 3 == 0 else flow
+
+
 SERIES: dict[str, Callable[[int], Flow]] = {
     "flows": lambda seed: with_long_loop(draw(seed)),
     "histories": lambda seed: with_operations(draw(seed)),
@@ -77,6 +91,8 @@ SERIES: dict[str, Callable[[int], Flow]] = {
     "workers": lambda seed: with_cluster(draw(seed)),
     "disturbed-workers": lambda seed: with_cluster(with_disturbances(draw(seed))),
     "single-starts": _starting_once,
+    "outages": lambda seed: with_outages(_on_workers(seed)),
+    "long-calls": _with_long_calls,
     "choices": _choosing,
     "corners": draw_corner,
     "guards": _guarded,

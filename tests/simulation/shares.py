@@ -5,6 +5,8 @@ from collections import Counter
 STEPPED = {
     "combined-workers": 6,
     "combined-disturbed-workers": 6,
+    "outages": 4,
+    "long-calls": 4,
     "workers": 3,
     "single-starts": 3,
     "disturbed-workers": 2,

@@ -52,8 +52,9 @@ def _edits(flow: Flow) -> Iterator[Edit]:
     for index in reversed(range(len(flow.disturbances))):
         yield lambda own, index=index: own.disturbances.pop(index)
     if flow.cluster:
-        for index in reversed(range(len(flow.cluster.crashes))):
-            yield lambda own, index=index: own.cluster.crashes.pop(index)
+        for name in ("crashes", "outages", "long_calls"):
+            for index in reversed(range(len(getattr(flow.cluster, name)))):
+                yield lambda own, name=name, index=index: getattr(own.cluster, name).pop(index)
         for name in ("workers", "hides_deliveries", "send_pause", "prefetch"):
             yield lambda own, name=name: setattr(own.cluster, name, getattr(Cluster, name))
     for name in flow.nodes:

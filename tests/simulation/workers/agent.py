@@ -22,7 +22,9 @@ from schedulerd.fleet.fleet_health import write_health
 from tests.simulation.workers.broker import BrokerFile, SteppedBroker
 from tests.simulation.workers.crashes import Crashes
 from tests.simulation.workers.executors import Durations, Head
+from tests.simulation.workers.long_calls import LongCalls
 from tests.simulation.workers.scheduler import SchedulerProcess
+from tests.simulation.workers.servers import Servers
 from tests.simulation.workers.stepping import Process
 from tests.simulation.workers.worker import WorkerProcess
 
@@ -40,7 +42,12 @@ def connect(control: Control, shared: BrokerFile, worker: Process | None = None)
 
 class Agent:
     def __init__(
-        self, control: Control, shared: BrokerFile, durations: Durations, crashes: Crashes
+        self,
+        control: Control,
+        shared: BrokerFile,
+        durations: Durations,
+        crashes: Crashes,
+        servers: Servers,
     ) -> None:
         self.workers: dict[str, WorkerProcess] = {}
         """The living ones, by name."""
@@ -49,6 +56,8 @@ class Agent:
         self.threads = shared.threads
         self.durations = durations
         self.crashes = crashes
+        self.servers = servers
+        self.long_calls = LongCalls(control, self.threads, servers)
         self._scheduler: SchedulerProcess | None = None
         self._process = Process()
         self._announcer = self.threads.start(self._process, self._announce_change)
@@ -125,6 +134,8 @@ class Agent:
     def replace_worker(self, dead: WorkerProcess) -> None:
         del self.workers[dead.identity.worker]
         self.crashes.lose_outcomes(dead.pid, dead.held_calls())
+        if self.crashes.trial.flow.cluster.long_calls:
+            self.long_calls.cut_short([call_id for call_id, _ in dead.held_calls()])
         self._control.store.fleet.beat_worker(_worker_beat(dead.identity, pid=0))
         self._restart_later(partial(self._start_worker, dead.identity))
 

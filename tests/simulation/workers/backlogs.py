@@ -25,7 +25,7 @@ def with_cluster(flow: Flow) -> Flow:
         _add_rates(changed, random)
     if has_lengths := random.random() < 0.4:
         _add_lengths(changed, random)
-    moves = _MOVES_PER_CALL * (_count_calls(changed) + 1)
+    moves = count_moves(changed)
     changed.cluster = Cluster(
         workers=random.choice((1, 1, 1, 2, 2, 3)),
         hides_deliveries=random.random() < 0.5,
@@ -35,6 +35,11 @@ def with_cluster(flow: Flow) -> Flow:
     if has_lengths and random.random() < 0.7:
         changed.cluster.prefetch = random.choice((1, 2))
     return changed
+
+
+def count_moves(flow: Flow) -> int:
+    """Return about how many moves a flow makes until its first rest."""
+    return _MOVES_PER_CALL * (_count_calls(flow) + 1)
 
 
 def _count_calls(flow: Flow) -> int:

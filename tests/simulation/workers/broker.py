@@ -2,6 +2,8 @@
 
 Its operations, its SQL, and the prefetch of its consumers are the real ones. The file is in memory, and the writer and the
 delivery of each process are steps. So a publish or an acknowledgement that is not written yet is lost in a crash.
+
+An outage is that of RabbitMQ: all consumers lose their connection, their tags become void, and their messages are delivered again.
 """
 
 import sqlite3
@@ -21,12 +23,16 @@ from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.broker.embedded.consumers import Consumers, EmbeddedSubscription, Tag
 from flowctl.broker.embedded.delivery_thread import _read
 from flowctl.broker.embedded.rows import Transaction
-from flowctl.broker.embedded.writer import Job, _do
+from flowctl.broker.embedded.writer import TIMEOUT, Job, _do
+from flowctl.errors import BrokerUnavailable
 from flowctl.model.addresses import QueueName, is_dead, is_trash
 from flowctl.model.calls.messages import Outgoing
+from tests.simulation.workers.servers import Server
 from tests.simulation.workers.stepping import Process, Threads
 
 Work = Callable[[Transaction], Any]
+_RECONNECT = 3.0
+"""Most seconds between two attempts to connect."""
 
 
 class StrictFuture(Future):
@@ -58,16 +64,25 @@ class BrokerFile:
     def __init__(self, threads: Threads, *, hides_deliveries: bool) -> None:
         self.threads = threads
         self.hides_deliveries = hides_deliveries
-        self.connection = sqlite3.connect(":memory:", isolation_level=None)
+        self.connection = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
         file._create(self.connection)
         self.deliveries: dict[int, _Delivery] = {}
         """By session."""
         self.sessions = count(1)
         self._expiry = threads.start(Process(), self.expire)
+        self.server = Server(threads, BrokerUnavailable)
+        self.server.on_down.append(self._disconnect_all)
+
+    def _disconnect_all(self, _seconds: float) -> None:
+        for delivery in self.deliveries.values():
+            delivery.disconnect()
+        for session in list(self.deliveries):
+            self.transact(partial(sessions.leave, session=session))
+        self.deliveries.clear()
 
     def run(self, read: Callable[[sqlite3.Connection], Any]) -> Any:
         """Replace the `Reader` of the embedded broker."""
-        return read(self.connection)
+        return self.server.request(partial(read, self.connection))
 
     def transact(self, work: Work) -> None:
         """Run a transaction, and wake the sessions that it concerns."""
@@ -148,8 +163,8 @@ class _Writer:
         self._jobs: list[Job] = []
         self._thread = process and shared.threads.start(process, self._write)
 
-    def submit(self, work: Work, _timeout: float = inf, *, sync: bool = True) -> Future:
-        job = Job(work, inf, StrictFuture(), sync)
+    def submit(self, work: Work, timeout: float = inf, *, sync: bool = True) -> Future:
+        job = Job(work, timeout, StrictFuture(), sync)
         self._jobs.append(job)
         if self._thread:
             self._thread.wake()
@@ -161,7 +176,7 @@ class _Writer:
         self.submit(work, timeout)
 
     def call(self, work: Work, _timeout: float = inf) -> Any:
-        future = self.submit(work)
+        future = self.submit(work, TIMEOUT)
         self._write()
         return future.result(0)
 
@@ -169,10 +184,23 @@ class _Writer:
         jobs = self._jobs
         self._jobs = []
         if jobs:
-            self._shared.transact(partial(self._run, jobs))
+            try:
+                self._shared.server.request(
+                    partial(self._shared.transact, partial(self._run, jobs))
+                )
+            except BrokerUnavailable as error:
+                jobs = self._fail(jobs, error)
         for job in jobs:
             job.complete()
         return inf
+
+    def _fail(self, jobs: Sequence[Job], error: BrokerUnavailable) -> list[Job]:
+        """Return the jobs that fail. Those without a timeout, such as a further queue, wait for the next connection."""
+        self._jobs = [job for job in jobs if job.deadline == inf] + self._jobs
+        failed = [job for job in jobs if job.deadline < inf]
+        for job in failed:
+            job.error = error
+        return failed
 
     def _run(self, jobs: Sequence[Job], transaction: Transaction) -> None:
         for job in jobs:
@@ -198,11 +226,12 @@ class _Delivery:
     def __init__(self, shared: BrokerFile, writer: _Writer, process: Process | None) -> None:
         self._shared = shared
         self._is_notified = False
+        self._reconnect_at = inf
         kind = _BlockingConsumers if shared.hides_deliveries else Consumers
         self.consumers = kind(writer, lambda: self._thread.wake())
         self.consumers.wait_for_delivery = self._deliver
         if process:
-            self._thread = shared.threads.start(process, self._deliver)
+            self._thread = shared.threads.start(process, self._step)
             writer.reserve_messages = self.consumers.reserve
 
     def start(self) -> None:
@@ -210,20 +239,55 @@ class _Delivery:
         if not consumers.session:
             session = consumers.entering = next(self._shared.sessions)
             self._shared.deliveries[session] = self
-            consumers.writer.call(partial(consumers.enter, session=session, old=0, name=""))
+            try:
+                consumers.writer.call(partial(consumers.enter, session=session, old=0, name=""))
+            except BrokerUnavailable:
+                self._shared.deliveries.pop(session, None)
+                raise
+
+    def disconnect(self) -> None:
+        self.consumers.void()
+        self._plan_reconnect()
+        self._thread.wake()
+        self._report(is_connected=False)
+
+    def _plan_reconnect(self) -> None:
+        threads = self._shared.threads
+        self._reconnect_at = threads.clock.seconds + threads.random.uniform(0.1, _RECONNECT)
+
+    def _reconnect(self) -> None:
+        try:
+            self.start()
+        except BrokerUnavailable:
+            self._plan_reconnect()
+            return
+
+        self._reconnect_at = inf
+        self._is_notified = True
+        self._report(is_connected=True)
+
+    def _report(self, *, is_connected: bool) -> None:
+        for subscription in self.consumers.all():
+            if subscription.on_state:
+                subscription.on_state(is_connected, "the connection was lost")
 
     def notify(self) -> None:
         self._is_notified = True
         self._thread.wake()
 
-    def _deliver(self) -> float:
+    def _step(self) -> float:
+        if self._reconnect_at <= self._shared.threads.clock.seconds:
+            self._reconnect()
+        self._deliver()
+        return self._reconnect_at
+
+    def _deliver(self) -> None:
         if self._is_notified:
             self._is_notified = False
             self.consumers.check_all_queues()
         for subscription, generation, claimed in self.consumers.take():
             self._shared.threads.note_move()
             subscription.on_delivery([_read(generation, message) for message in claimed])
-        return inf
 
     def count_unacknowledged(self) -> Counter[str]:
         if not self.consumers.session:

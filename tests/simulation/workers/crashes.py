@@ -19,6 +19,8 @@ from tests.simulation.trial import Trial
 
 RECOVERY = 85.0
 """Seconds after a restart in which work may wait for a lease of the dead process, and for the scheduler to notice its end."""
+RESUMPTION = 5.0
+"""Seconds after the return of a server within which each daemon has tried again."""
 
 
 class _Start(NamedTuple):
@@ -34,6 +36,8 @@ class Crashes:
 
     def __init__(self, control: Control) -> None:
         self.count = 0
+        self.outages = 0
+        """Those of servers."""
         self.starts = 0
         """The number of calls that executors have started."""
         self.violations: list[Violation] = []
@@ -48,6 +52,11 @@ class Crashes:
         now = self._control.clock.now().timestamp()
         self.trial.outages.append((now, now + seconds + RECOVERY))
 
+    def note_server_outage(self, seconds: float) -> None:
+        self.outages += 1
+        now = self._control.clock.now().timestamp()
+        self.trial.outages.append((now, now + seconds + RESUMPTION))
+
     def note_start(self, pid: int, call: ActiveCall) -> None:
         self.starts += 1
         clock = self._control.clock
@@ -57,8 +66,8 @@ class Crashes:
         self._starts[key_of(call.message)] = start
         if call.route.socket.spec.at_most_once:
             self._note_single_start(call)
-        # Its `track` lets duplicates run after a crash.
-        if not (self.count and earlier) or _is_recorded(call):
+        # Its `track` lets duplicates run after a crash or an outage.
+        if not ((self.count or self.outages) and earlier) or _is_recorded(call):
             return
         if earlier.is_repaired == start.is_repaired or self._is_restored_copy(call):
             trial.ledger.lose(call.message.id, earlier.at)

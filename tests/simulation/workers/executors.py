@@ -5,8 +5,8 @@ drawn duration, in which other things happen. An interruption does not stop it: 
 """
 
 import json
-from collections import deque
-from collections.abc import Callable
+from collections import Counter, deque
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from math import inf
 from typing import Any
@@ -17,12 +17,16 @@ from agentd.execution.frames import Frame, Kind
 from agentd.local.processor_runner import PassthroughConsole
 from agentd.local.shared_process import SharedPython
 from agentd.runtime import main
+from agentd.runtime.interrupts import TIMEOUT
 from agentd.runtime.wire import Wire
+from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.masking import NO_SECRETS
 from agentd.worker.executors.memory import MemoryMonitor
 from agentd.worker.executors.process import ExecutorProcess, Phase
 from agentd.worker.intake.triage import Key
 from flowctl.portable.tasks import sending
+from tests.simulation.graph import LongCall
+from tests.simulation.workers.long_calls import LongCalls
 from tests.simulation.workers.stepping import Thread, Threads
 
 Head = dict[str, Any]
@@ -35,23 +39,32 @@ _DURATIONS = (0.00005, 0.002, 0.002, 0.05, 0.4, 1.2)
 class Durations:
     """How long functions take. Their ledger has the time at which they will end."""
 
-    def __init__(self, threads: Threads) -> None:
+    def __init__(self, threads: Threads, long_calls: Sequence[LongCall]) -> None:
         self._threads = threads
+        self._long = {(call.node, call.number): call.seconds for call in long_calls}
+        self._starts: Counter[str] = Counter()
+        self._extra = 0.0
         self._choices = _DURATIONS[: threads.random.randint(2, len(_DURATIONS))]
         self._means: dict[str, float] = {}
         self._mean = 0.0
         self._spent = 0.0
 
-    def begin(self, task: str) -> None:
+    def begin(self, task: str) -> bool:
+        """Return whether this call is one of the long ones."""
         if task not in self._means:
             self._means[task] = self._threads.random.choice(self._choices)
         self._mean = self._means[task]
+
+        self._extra = self._long.get((task, self._starts[task]), 0.0)
+        self._starts[task] += 1
+        return bool(self._extra)
 
     def now(self) -> float:
         return self._threads.clock.now().timestamp() + self._spent
 
     def work(self) -> None:
-        self._spent += self._mean * self._threads.random.uniform(0.5, 1.5)
+        self._spent += self._mean * self._threads.random.uniform(0.5, 1.5) + self._extra
+        self._extra = 0.0
 
     def end(self) -> float:
         """Return the seconds that the function has taken."""
@@ -66,8 +79,20 @@ class Host:
 
     threads: Threads
     durations: Durations
+    long_calls: LongCalls
     on_start: Callable[[Key], None]
     """Gets the ID and attempt of each call before its function runs."""
+    find_calls: Callable[[Sequence[Key]], list[ActiveCall]]
+
+
+@dataclass
+class _LongRun:
+    """A long call, or a batch with one."""
+
+    keys: list[Key]
+    stops: list[float]
+    """The times before its end at which the clock stops."""
+    end: float
 
 
 class SteppedProcess(ExecutorProcess):
@@ -94,6 +119,7 @@ class SteppedProcess(ExecutorProcess):
         self._waiting: deque[tuple[Head, bytes]] = deque()
         self._running: list[deque[tuple[float, Frame]]] = []
         """The frames that each running call has yet to send, with their times."""
+        self._long_runs: list[_LongRun] = []
         self._answers: dict[int, Head] = {}
         self._is_stopping = self._has_exited = False
         ready = {"tasks": source.describe(setup["tasks"])}
@@ -147,8 +173,15 @@ class SteppedProcess(ExecutorProcess):
     def send_signal(self, number: int) -> None:
         """Keep a call from starting if the signal is faster."""
         self._waiting.clear()
+        if number == TIMEOUT:
+            keys = [key for run in self._long_runs for key in run.keys]
+            for call in self._host.find_calls(keys):
+                self._host.long_calls.time_out(call)
 
     def kill(self) -> None:
+        for run in self._long_runs:
+            self._host.long_calls.cut_short([call_id for call_id, _ in run.keys])
+        self._long_runs.clear()
         self._waiting.clear()
         self._running.clear()
         self._is_stopping = True
@@ -176,6 +209,7 @@ class SteppedProcess(ExecutorProcess):
 
     def _step(self) -> float | None:
         now = self._host.threads.clock.seconds
+        self._follow_long_runs(now)
         for frames in self._running:
             while frames and frames[0][0] <= now:
                 self._emit(frames.popleft()[1])
@@ -186,19 +220,34 @@ class SteppedProcess(ExecutorProcess):
             self._has_exited = True
             self._worker.wake()
             return None
-        return min((frames[0][0] for frames in self._running), default=inf)
+        stops = [run.stops[0] for run in self._long_runs if run.stops]
+        return min([*stops, *(frames[0][0] for frames in self._running)], default=inf)
+
+    def _follow_long_runs(self, now: float) -> None:
+        host = self._host
+        for run in self._long_runs.copy():
+            while run.stops and run.stops[0] <= now:
+                del run.stops[0]
+                host.long_calls.stop_by()
+            if run.end <= now:
+                self._long_runs.remove(run)
+                with host.threads.outside_daemons():
+                    host.long_calls.end(host.find_calls(run.keys))
 
     def _run(self, call: Head, body: bytes) -> deque[tuple[float, Frame]]:
         """Run a function; return its frames, spread over its duration."""
         host = self._host
         host.threads.note_move()
+        keys = []
         for head in [member for member, _size in call.get("batch", ())] or [call]:
             attempt = head["short"][2] if "short" in head else head["context"]["attempt"]
-            host.on_start((head["id"], attempt))
+            keys.append((head["id"], attempt))
+            with host.threads.outside_daemons():
+                host.on_start(keys[-1])
         if "credits" in call:
             call["credits"] = 0  # it cannot wait
         wire = _Wire(self._request)
-        host.durations.begin(call["task"])
+        is_long = host.durations.begin(call["task"])
         with sending.installed(self._source.sends):
             main.answer(wire, PassthroughConsole(), self._source, call, body)
         if error := self._source.test_outcome:
@@ -207,7 +256,12 @@ class SteppedProcess(ExecutorProcess):
         wire.frames[-1].head["duration"] = duration
         start = host.threads.clock.seconds + _SENDING
         pause = duration / len(wire.frames)
-        return deque((start + pause * at, frame) for at, frame in enumerate(wire.frames, 1))
+        frames = deque((start + pause * at, frame) for at, frame in enumerate(wire.frames, 1))
+
+        if is_long and duration > _DURATIONS[-1] * 2:  # else its function has not run
+            stops = [start + age for age in host.long_calls.begin(duration)]
+            self._long_runs.append(_LongRun(keys, stops, end=frames[-1][0]))
+        return frames
 
     def _request(self, head: Head) -> Head:
         """Send a request, and return its answer."""

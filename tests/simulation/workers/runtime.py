@@ -10,6 +10,8 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 from agentd.runtime.interrupts import interrupts
+from agentd.worker import prefetch_control
+from agentd.worker.commit import long_calls
 from agentd.worker.intake import prefetch
 from flowctl.errors import PublishFailed
 from flowctl.services.control import Control, open_control
@@ -27,6 +29,7 @@ from tests.simulation.workers.crashes import Crashes
 from tests.simulation.workers.executors import Durations
 from tests.simulation.workers.idle_time import IdleTime
 from tests.simulation.workers.scheduler import connection_of
+from tests.simulation.workers.servers import DatabaseServer, Servers
 from tests.simulation.workers.stepping import Process, Threads
 from tests.simulation.workers.worker import without_system
 
@@ -56,8 +59,12 @@ def simulate(flow: Flow) -> Outcome:
         outcome = local.run_on(runtime, flow)
     # The other laws describe a flow at rest.
     others = () if runtime.has_stopped else outcome.violations
-    outcome.violations = [*runtime.violations, *runtime.crashes.violations, *others]
+    own = [*runtime.violations, *runtime.crashes.violations, *runtime.long_calls.violations]
+    outcome.violations = [*own, *others]
     outcome.crashes = runtime.crashes.count
+    outcome.outages = runtime.crashes.outages
+    outcome.claims = runtime.long_calls.claims
+    outcome.timeouts = runtime.long_calls.timeouts
     return outcome
 
 
@@ -67,17 +74,23 @@ def _stepped_runtime(flow: Flow) -> Iterator[SteppedRuntime]:
         settings, layout = stack.enter_context(local.private_home())
         user = _User()
         threads = Threads(Random(f"steps/{flow.seed}"), user)
-        durations = Durations(threads)
+        durations = Durations(threads, flow.cluster.long_calls)
         shared = BrokerFile(threads, hides_deliveries=flow.cluster.hides_deliveries)
         stack.callback(shared.connection.close)
         opened = stack.enter_context(open_control(settings, clock=threads.clock))
         user.control = connect(opened, shared)
+        database = DatabaseServer(threads, opened.store)
+        if flow.cluster.outages:
+            stack.enter_context(database.installed())
+        servers = Servers(threads, database, shared.server)
         surroundings = functions.Surroundings(durations.now, durations.work)
         stack.enter_context(patch.object(functions, "surroundings", surroundings))
         stack.enter_context(without_system(threads))
         # A timeout of an earlier local run in this process would end the first call.
         stack.enter_context(patch.object(interrupts, "error", None))
         stack.enter_context(patch.object(prefetch, "MAX_PREFETCH", flow.cluster.prefetch))
+        for module in (long_calls, prefetch_control):
+            stack.enter_context(patch.object(module, "CLAIMED_AFTER", flow.cluster.claim_after))
         for name in _WITH_FAILPOINTS:
             stack.enter_context(patch.object(import_module(name), "reach", threads.reach))
         # Some orders follow from IDs.
@@ -89,7 +102,7 @@ def _stepped_runtime(flow: Flow) -> Iterator[SteppedRuntime]:
         stack.enter_context(patch("flowctl.base.clock.era", threads.clock.era))
         stack.callback(logging.disable, logging.root.manager.disable)
         logging.disable(logging.ERROR)
-        yield stack.enter_context(closing(SteppedRuntime(user, shared, durations, layout)))
+        yield stack.enter_context(closing(SteppedRuntime(user, shared, durations, servers, layout)))
 
 
 class _User(Process):
@@ -106,7 +119,12 @@ class SteppedRuntime:
     has_steps = True
 
     def __init__(
-        self, user: _User, shared: BrokerFile, durations: Durations, layout: Layout
+        self,
+        user: _User,
+        shared: BrokerFile,
+        durations: Durations,
+        servers: Servers,
+        layout: Layout,
     ) -> None:
         self.control = user.control
         self.layout = layout
@@ -117,7 +135,11 @@ class SteppedRuntime:
         self._user = user
         self._threads = shared.threads
         self._clock = shared.threads.clock
-        self._agent = Agent(self.control, shared, durations, self.crashes)
+        self._agent = Agent(self.control, shared, durations, self.crashes, servers)
+        self.long_calls = self._agent.long_calls
+        self._servers = servers
+        for server in (servers.database, servers.broker):
+            server.on_down.append(self.crashes.note_server_outage)
         self._idle = IdleTime(self.control, shared, self._agent.workers.values())
         self._networks: list[str] = []
         self._changes = 0
@@ -140,6 +162,7 @@ class SteppedRuntime:
                 self._idle.skip_briefly()
 
     def close(self) -> None:
+        self._threads.close()
         self._agent.close()
 
     def is_confirmed(self, position: int) -> bool:
@@ -156,10 +179,11 @@ class SteppedRuntime:
 
     def begin(self, trials: Sequence[Trial]) -> None:
         (self._trial,) = trials
-        self.crashes.trial = self._trial
+        self.crashes.trial = self.long_calls.trial = self._trial
         self._idle.on_waits = self._trial.note_waits
         flow = self._trial.flow
         self._threads.crashes = [self._threads.moves + moves for moves in flow.cluster.crashes]
+        self._servers.plan(flow.cluster.outages)
         if flow.scheduled:
             self._run_schedule()
         else:
@@ -220,6 +244,7 @@ class SteppedRuntime:
         raise TimeoutError("the flow does not come to rest")
 
     def _step(self) -> bool:
+        self._servers.begin_due()
         starts = self.crashes.starts
         has_stepped = self._threads.step()
         self._steps = self._steps + 1 if self.crashes.starts == starts else 0

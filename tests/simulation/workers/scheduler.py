@@ -7,7 +7,7 @@ from datetime import timedelta
 from functools import partial
 from math import inf
 
-from flowctl.errors import PublishFailed
+from flowctl.errors import PublishFailed, Unavailable
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.queues.timers import CancelledTimers, Dispatcher
@@ -17,6 +17,7 @@ from schedulerd.policy import Policy
 from schedulerd.queues import outbox, unrun_calls
 from schedulerd.queues.approvals import DecidedCalls
 from schedulerd.schedules.cron import Cron
+from schedulerd.timer import RETRY_DELAY
 from tests.simulation.workers.stepping import Process, Threads
 
 _NO_TERM = 0
@@ -72,7 +73,11 @@ class SchedulerProcess(Process):
             follower.wake()
 
     def _run(self, task: Callable[[], float]) -> float:
-        return task() + self._control.clock.monotonic()
+        try:
+            pause = task()
+        except Unavailable:
+            pause = RETRY_DELAY
+        return pause + self._control.clock.monotonic()
 
     def _has_row(self, rows: str, *values: object) -> bool:
         """Look for the work of a task first: its own query takes a hundred times as long."""

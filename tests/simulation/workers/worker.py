@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial, partialmethod
 from math import inf
+from threading import Event
 from types import SimpleNamespace
 from typing import Any, Protocol
 from unittest.mock import patch
@@ -23,6 +24,7 @@ from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.streams import Credit
 from agentd.worker.commit.work_queue import Round
 from agentd.worker.executors import executor_manager, executor_setup
+from agentd.worker.intake import handover
 from agentd.worker.intake.triage import Key
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.held_calls import HeldCall
@@ -33,10 +35,13 @@ from flowctl.services.control import Control
 from tests.simulation.workers.broker import StrictFuture
 from tests.simulation.workers.crashes import Crashes
 from tests.simulation.workers.executors import Durations, Head, Host, SteppedProcess
+from tests.simulation.workers.long_calls import LongCalls
+from tests.simulation.workers.servers import Servers
 from tests.simulation.workers.stepping import Process, Threads
 
 _SOONEST_TURN = 1e-3
 """Seconds by which the clock advances while a turn has come and its worker still sleeps."""
+_CONNECT_PAUSE = 1.0
 
 
 class Supervisor(Protocol):
@@ -45,6 +50,8 @@ class Supervisor(Protocol):
     threads: Threads
     durations: Durations
     crashes: Crashes
+    servers: Servers
+    long_calls: LongCalls
 
     def connect(self, worker: Process) -> Control: ...
 
@@ -59,7 +66,14 @@ class Supervisor(Protocol):
 def without_system(threads: Threads) -> Iterator[None]:
     """Replace what workers get from their host: processes, threads, the files of the agent, and chance."""
     own_pid = SimpleNamespace(getpid=lambda: threads.process.pid)
+    # That thread looks for a leader, and there is none while the database is down for all.
+    without_thread = SimpleNamespace(
+        Event=Event, Thread=lambda **_: SimpleNamespace(start=lambda: None)
+    )
     replacements = (
+        (committer, "poll", threads.poll),
+        (value_transfers, "poll", threads.poll),
+        (handover, "threading", without_thread),
         (worker, "selectors", SimpleNamespace(DefaultSelector=_Selector)),
         (worker, "Wakeup", lambda *_: _Wakeup(threads.process.wake)),
         (executor_setup, "start_process", lambda *given: threads.process.start_executor(*given)),
@@ -92,7 +106,9 @@ class WorkerProcess(Process):
         self.pid = pid
         self._agent = agent
         self._threads = agent.threads
-        self._host = Host(agent.threads, agent.durations, self._note_start)
+        self._host = Host(
+            agent.threads, agent.durations, agent.long_calls, self._note_start, self._find_calls
+        )
         self._control = agent.connect(self)
         self._worker: worker.Worker | None = None
         self._reported_waits: tuple[QueueWait, ...] = ()
@@ -137,11 +153,13 @@ class WorkerProcess(Process):
         """Replace the status file; other workers read only its waits for queues."""
         if report.queue_waits != self._reported_waits:
             self._reported_waits = report.queue_waits
-            self._agent.record_report(self, report)
+            with self._threads.outside_daemons():
+                self._agent.record_report(self, report)
 
     def renew_leases(self) -> None:
         """Make up for the ticks in a time that was skipped."""
-        if self._worker:
+        can_write = not (self._agent.servers.database.is_down or self._threads.is_pausing(self))
+        if self._worker and can_write:
             self._worker._watcher._renew_leases()
             self._worker._watcher._cancellations.record()
 
@@ -156,6 +174,9 @@ class WorkerProcess(Process):
         # A call of a batch may have been cancelled and released since the batch was sent.
         if call := self._worker._in_flight.get(key):
             self._agent.crashes.note_start(self.pid, call)
+
+    def _find_calls(self, keys: Sequence[Key]) -> list[ActiveCall]:
+        return [call for key in keys if (call := self._worker._in_flight.get(key))]
 
     def _start(self) -> worker.Worker:
         started = worker.Worker(self._control, self.identity)
@@ -177,6 +198,8 @@ class WorkerProcess(Process):
     def _run_main(self) -> float:
         """Run the main loop once, and lend its lock to the other threads as `LoopLock.lend` does."""
         if self._worker is None:
+            if self._agent.servers.is_any_down:
+                return self._threads.clock.seconds + _CONNECT_PAUSE
             self._worker = self._start()
         else:
             self._take_lock()
@@ -232,6 +255,7 @@ class _Rounds:
         self._take = own._queue.take
         self._is_waiting = self._was_woken = self._has_taken = False
         self._thread = threads.start(threads.process, self._step)
+        self._thread.can_pause = True
         own._queue._changed = self
         own._queue.take = self._take_once
 
@@ -277,6 +301,7 @@ class _Transfers:
     def __init__(self, threads: Threads, process: Process) -> None:
         self._work: deque[tuple[StrictFuture, Callable[[], Any]]] = deque()
         self._thread = threads.start(process, self._step)
+        self._thread.can_pause = True
 
     def submit(self, work: Callable[..., Any], *arguments: Any) -> StrictFuture:
         future = StrictFuture()
