@@ -24,6 +24,7 @@ from msgspec import structs
 from agentd.worker.intake.task_turns import TaskTurns
 from flowctl.base.clock import Clock, within
 from flowctl.broker.base import Broken, Broker, Delivery, Subscription, Window
+from flowctl.errors import Unavailable
 from flowctl.model.addresses import QueueName, whole_queue
 from flowctl.model.calls.messages import NORMAL, rank_of
 
@@ -148,7 +149,13 @@ class Consumer:
             else:
                 new_lanes.append((number, lane))
         for number, lane in new_lanes:
-            self._subscribe(number, lane)
+            try:
+                self._subscribe(number, lane)
+            except Unavailable:
+                # It may have reported a lost connection, whose return no subscription would report.
+                if not number:
+                    self._on_state(True, "")
+                raise
 
     def _subscribe(self, number: int, lane: str) -> None:
         queues = self._queues[lane]

@@ -85,6 +85,21 @@ def test_a_subscription_that_fails_has_delivered_nothing() -> None:
     consumer.flush()
 
 
+def test_a_connection_that_is_lost_while_subscribing_does_not_stay_lost() -> None:
+    def lose(*_queues: object, on_state: Any, **_options: object) -> None:
+        on_state(False, "connection reset")
+        raise BrokerUnavailable("no answer")
+
+    states: list[bool] = []
+    broker: Any = SimpleNamespace(consume=lose)
+    consumer = Consumer(broker, "w1", StillClock(), print, lambda up, _why: states.append(up))
+    with pytest.raises(BrokerUnavailable):
+        consumer.consume({"calls": CALLS})
+
+    # The worker tries again only while it takes the broker for connected.
+    assert states == [False, True]
+
+
 def test_tags_and_windows_go_to_the_subscription_that_they_belong_to() -> None:
     broker: Any = Broker()
     received: list[Delivery | Broken] = []
