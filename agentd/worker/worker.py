@@ -803,6 +803,9 @@ class Worker:
         return tuple(wait for wait in waits if wait.since < before)
 
     def _set_error(self, source: str, why: str) -> None:
+        if why:
+            for call in self._in_flight.values():
+                call.has_met_outage = True
         if self._reporter.set_outage(source, why):
             self._report()
 

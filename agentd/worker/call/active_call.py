@@ -189,6 +189,8 @@ class ActiveCall(Struct):
     """The sends that were dropped because this attempt had to start again."""
     has_sent_early: bool = False
     """Sends of this attempt may have left before its outcome."""
+    has_met_outage: bool = False
+    """Its delivery or its lease may be lost, so another process may publish its outputs, too."""
     deferred_tags: tuple[tuple[int, int], ...] = ()
     """Deliveries that came while it was being stored; they return to the queue at its release."""
 

@@ -8,7 +8,9 @@ acknowledged. The outputs of an approval are always diverted, because a rejectio
 composition without delay.
 
 The scheduler publishes old messages of the outbox again, unless the sending call has a lease. So
-the committer leases the calls that `late` returns.
+the committer leases the calls that `late` returns. An outage can end that lease, or give the call's
+message to another worker, which then publishes the outbox. Its copies can overtake the outputs that
+wait here, so these leave as repeats after an outage.
 """
 
 import threading
@@ -165,7 +167,7 @@ class Outputs:
                 self._report_waits()
 
         if outputs:
-            future = self._broker.publish_soon([message for _, message in outputs])
+            future = self._broker.publish_soon(list(map(_to_publish, outputs)))
             future.add_done_callback(partial(self._on_first_attempt, batches, outputs))
         else:
             self._confirm(batches)
@@ -308,7 +310,7 @@ class Outputs:
             outputs = [
                 backlog.waiting.popleft() for _ in range(min(backlog.offer, len(backlog.waiting)))
             ]
-        future = self._broker.publish_soon([output for _, output in outputs])
+        future = self._broker.publish_soon(list(map(_to_publish, outputs)))
         future.add_done_callback(partial(self._on_published, backlog, outputs))
 
     def _on_published(
@@ -381,6 +383,12 @@ class Outputs:
 def _part(output: Output) -> _Part:
     outgoing = output[1]
     return outgoing.queue, rank_of(outgoing.message.priority)
+
+
+def _to_publish(output: Output) -> Outgoing:
+    batch, outgoing = output
+    sender = batch.calls[0] if batch.calls else batch.stream
+    return outgoing.as_repeat() if sender and sender.has_met_outage else outgoing
 
 
 def _must_not_wait(output: Output, cyclic: set[SenderWait]) -> bool:

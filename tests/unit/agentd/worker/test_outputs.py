@@ -151,6 +151,22 @@ def test_a_message_that_becomes_a_timer_in_an_outage_leaves_no_error(
     assert (len(diverted), errors) == (1, [])
 
 
+def test_outputs_that_wait_for_room_during_an_outage_leave_as_repeats(
+    done: SimpleQueue[OutputBatch],
+) -> None:
+    """The worker that receives the message of their sender again may have published copies."""
+    broker = Broker(q=1)
+    sender = item(route())
+    outputs(broker, done).publish([OutputBatch([sender], batch("a", "b").outgoing)])
+
+    sender.has_met_outage = True
+    broker.try_again()
+    broker.make_room("q", 1)
+
+    found = [broker.taken.get(timeout=TIMEOUT).message for _ in range(2)]
+    assert [(sent.id, sent.again) for sent in found] == [("a", False), ("b", True)]
+
+
 def test_after_a_lost_connection_all_is_published_again_as_repeats(
     done: SimpleQueue[OutputBatch],
 ) -> None:
@@ -192,7 +208,7 @@ def test_long_blocked_output_is_reported_until_leased(done: SimpleQueue[OutputBa
 def call_of(socket: str, **spec: Any) -> Any:
     own = SimpleNamespace(name=socket, queue=f"shop.{socket}")
     route = SimpleNamespace(socket=own, processor=processor("tasks", **spec))
-    return SimpleNamespace(route=route, message=message(), stream=None)
+    return SimpleNamespace(route=route, message=message(), stream=None, has_met_outage=False)
 
 
 def steps_of(socket: str, *ids: str, queue: str) -> OutputBatch:
