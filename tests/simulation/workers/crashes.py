@@ -2,10 +2,14 @@
 
 The attempts that may be repeated leave the ledger. So all other laws still find each call that runs twice without reason.
 
+An outage of one server excuses no recorded call. But a worker that loses the message of a call, and cannot write its lease
+either, looks dead to its peers.
+
 With `at_most_once`, an attempt starts once before the retry of all failures, and once after it. One whose outcome was lost fails.
 """
 
 from collections.abc import Sequence
+from math import inf
 from typing import NamedTuple
 
 from agentd.worker.call.active_call import ActiveCall
@@ -46,16 +50,35 @@ class Crashes:
         self._lost_single_starts: set[CallId] = set()
         self._starts: dict[Key, _Start] = {}
         """The last one of each attempt, unless it was lost."""
+        self._disconnected_at: dict[Key, float] = {}
+        """When the worker of each start without an outcome has lost its connection to the broker."""
+        self._database_resumes_at = 0.0
 
     def note_outage(self, seconds: float) -> None:
         self.count += 1
         now = self._control.clock.now().timestamp()
         self.trial.outages.append((now, now + seconds + RECOVERY))
 
-    def note_server_outage(self, seconds: float) -> None:
+    def note_database_outage(self, seconds: float) -> None:
+        _, self._database_resumes_at = self._note_server_outage(seconds)
+
+    def note_broker_outage(self, seconds: float) -> None:
+        now, _ = self._note_server_outage(seconds)
+        for key in self._without_outcome(list(self._starts)):
+            self._disconnected_at.setdefault(key, now)
+
+    def _note_server_outage(self, seconds: float) -> tuple[float, float]:
         self.outages += 1
         now = self._control.clock.now().timestamp()
         self.trial.outages.append((now, now + seconds + RESUMPTION))
+        return self.trial.outages[-1]
+
+    def _has_looked_dead(self, key: Key) -> bool:
+        return self._disconnected_at.get(key, inf) < self._database_resumes_at
+
+    def _without_outcome(self, keys: Sequence[Key]) -> list[Key]:
+        records = self._control.store.traffic.recorder.known_calls([call for call, _ in keys])
+        return [key for key in keys if not (key[0] in records and records[key[0]].covers(key[1]))]
 
     def note_start(self, pid: int, call: ActiveCall) -> None:
         self.starts += 1
@@ -66,8 +89,11 @@ class Crashes:
         self._starts[key_of(call.message)] = start
         if call.route.socket.spec.at_most_once:
             self._note_single_start(call)
-        # Its `track` lets duplicates run after a crash or an outage.
-        if not ((self.count or self.outages) and earlier) or _is_recorded(call):
+        if not ((self.count or self.outages) and earlier):
+            return
+        # Without a record, its `track` lets duplicates run after a crash or an outage.
+        is_elsewhere = earlier.pid != pid and self._has_looked_dead(key_of(call.message))
+        if _is_recorded(call) and not is_elsewhere:
             return
         if earlier.is_repaired == start.is_repaired or self._is_restored_copy(call):
             trial.ledger.lose(call.message.id, earlier.at)
@@ -101,12 +127,11 @@ class Crashes:
         started = [key for key in held if key in self._starts and self._starts[key].pid == pid]
         # An attempt that a user has retried has the key of its earlier start.
         started = [k for k in started if self._starts[k].is_repaired == self.trial.is_repaired]
-        records = self._control.store.traffic.recorder.known_calls([call for call, _ in started])
+        unfinished = self._without_outcome(started)
         now = self._control.clock.now().timestamp()
-        for key in started:
-            call_id, attempt = key
-            has_outcome = call_id in records and records[call_id].covers(attempt)
-            if _is_recorded(self._starts[key].call) and not has_outcome:
+        for key in unfinished:
+            call_id, _attempt = key
+            if _is_recorded(self._starts[key].call):
                 if self._starts[key].call.starts_once:
                     self._lost_single_starts.add(call_id)
                 self.trial.ledger.lose(call_id, self._starts.pop(key).at, killed_at=now)

@@ -138,8 +138,8 @@ class SteppedRuntime:
         self._agent = Agent(self.control, shared, durations, self.crashes, servers)
         self.long_calls = self._agent.long_calls
         self._servers = servers
-        for server in (servers.database, servers.broker):
-            server.on_down.append(self.crashes.note_server_outage)
+        servers.database.on_down.append(self.crashes.note_database_outage)
+        servers.broker.on_down.append(self.crashes.note_broker_outage)
         self._idle = IdleTime(self.control, shared, self._agent.workers.values())
         self._networks: list[str] = []
         self._changes = 0

@@ -68,8 +68,9 @@ class Server:
         self.is_down = True
         self._threads.note_move()
         self._after(outage.seconds, self._return)
-        for act in self.on_down:
-            act(outage.seconds)
+        with self._threads.outside_daemons():
+            for act in self.on_down:
+                act(outage.seconds)
 
     def _return(self) -> None:
         self.is_down = False
