@@ -34,6 +34,14 @@ def _processes_crashed(outcomes: list[Outcome]) -> bool:
     return _most_are_accepted(outcomes) and sum(o.crashes for o in outcomes) > len(outcomes) / 3
 
 
+def _servers_were_down(outcomes: list[Outcome]) -> bool:
+    return all(outcome.outages for outcome in outcomes)
+
+
+def _calls_were_long(outcomes: list[Outcome]) -> bool:
+    return any(o.claims for o in outcomes) and any(o.timeouts for o in outcomes)
+
+
 def _advice_was_followed(outcomes: list[Outcome]) -> bool:
     return sum(outcome.followed for outcome in outcomes) > len(outcomes)
 
@@ -107,6 +115,8 @@ TESTED = (
         _operations_took_place,
     ),
     Seeds("single-starts", SERIES["single-starts"], range(4), range(4, 16), _processes_crashed),
+    Seeds("outages", SERIES["outages"], (), (4, 5, 9, 13, 14, 16, 24), _servers_were_down),
+    Seeds("long-calls", SERIES["long-calls"], (), (4, 5, 7, 19, 21, 33), _calls_were_long),
     Seeds("guards", SERIES["guards"], range(15), range(15, 40), _most_are_accepted),
     Seeds("extensions", SERIES["extensions"], _EXTENDED, (), _most_are_accepted),
     Seeds("advice", SERIES["advice"], (), _ADVISED, _advice_was_followed),
@@ -213,6 +223,8 @@ TESTED = (
         (),
         (10958624, 16541042, 64198573, 95412608, 95412697, 82957661, 82957955),
     ),
+    Seeds("repaired-outages", SERIES["outages"], (), (3, 44), _servers_were_down),
+    Seeds("repaired-long-calls", SERIES["long-calls"], (), (27,)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),
     Seeds("rare-workers", SERIES["workers"], (), (37, 196)),
