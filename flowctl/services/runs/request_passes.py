@@ -115,7 +115,8 @@ class RequestPasses:
             if index:
                 yield
             sent = {str(match.run_id): match.at for match in portion}
-            sent |= requests.run_starts(list(sent))
+            starts = requests.run_starts(list(sent))
+            sent |= starts
             earlier = [match for match in portion if sent[match.run_id] < request.at]
             if request.action is TagAction.CANCEL:
                 ids = [match.run_id for match in earlier if match.run_id not in own_spared]
@@ -128,6 +129,8 @@ class RequestPasses:
                 }
                 others = [match for match in earlier if match.run_id != request.spared_run]
                 is_last &= _delete(control, request, others, cancelled)
+                undated = [id_ for id_ in sent if id_ not in starts and sent[id_] >= request.at]
+                is_last &= not _is_any_cancelled(control, undated)
 
         if request.action is TagAction.DELETE:
             tagged_deletions.erase_expired(control, request.selector, request.at)
@@ -214,6 +217,16 @@ def _delete(
 
     calls = control.store.traffic.calls
     return not reopened and not any(is_due(id_, calls.run(id_)) for id_ in deletion.open_runs)
+
+
+def _is_any_cancelled(control: Control, run_ids: Sequence[str]) -> bool:
+    """Return whether one of these runs, whose tags are later than a request, is cancelled.
+
+    A cancellation moves a delayed call to its queue. Until a worker records that call, only the end
+    of its delay is stored, although the call may have been sent before the request.
+    """
+    runs = [Cancellable(run_id, run_id=run_id, cleans_up=False) for run_id in run_ids]
+    return bool(runs and control.store.traffic.cancels.find_cancelled(runs))
 
 
 def _was_over(control: Control, run_id: str, calls: Sequence[Call], at: datetime) -> bool:
