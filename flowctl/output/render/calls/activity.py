@@ -15,7 +15,7 @@ from flowctl.output.render.basics.lines import EMPTY, Line, line, wrap_words
 from flowctl.output.render.basics.message_bodies import pretty
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls.call_tables import body_text, failure_text, is_text
-from flowctl.output.render.calls.failures import traceback_lines
+from flowctl.output.render.calls.failures import traceback_lines, within_project
 from flowctl.planning.causes.sentences import uncounted_cause_text
 
 _SIGNS = {
@@ -29,7 +29,6 @@ _FIELD = re.compile(r'(?:, ?)?"(\w+)": ?(?:"([\w.@-]+)")?')
 _ENVELOPE = re.compile(r'(?:, ?)?"\$(?:celery|django)": ?\{.*')
 """The last entry of the input of such a task, which is no argument."""
 _PLACE = re.compile(r'  File "(.*)", line (\d+), in (.*)')
-_CACHED_PROJECT = re.compile(r'(?<=File ")[^"]*/[0-9a-f]{40}-project/')
 """The folder into which a host has unpacked the user's project."""
 _PREFIX_WIDTH = len("12:00:00 ✓ 29.1ms ")
 _INPUT_BYTES = 4_000
@@ -168,10 +167,10 @@ def _cause_texts(explained: Explanation) -> list[str]:
 
 def _fit_traceback_line(row: Line, width: int) -> list[Line]:
     """Return a line of a traceback within a width, without carets; a long path loses its start."""
-    text = _CACHED_PROJECT.sub("", row.text)
+    row = within_project(row)
+    text = row.text
     if not text.strip(" ^~"):
         return []
-    row = row if text == row.text else line((text, Tone.DIM))
     if len(text) <= width:
         return [row]
     if place := _PLACE.fullmatch(text):

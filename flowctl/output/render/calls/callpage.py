@@ -21,7 +21,7 @@ from flowctl.output.render.basics.message_bodies import pretty
 from flowctl.output.render.basics.text_width import end, size
 from flowctl.output.render.basics.tones import Tone, tone_of
 from flowctl.output.render.calls.call_tables import failure_text, seconds_between
-from flowctl.output.render.calls.failures import traceback_lines
+from flowctl.output.render.calls.failures import traceback_lines, within_project
 from flowctl.output.render.calls.reported_progress import progress_text
 lazy from flowctl.base.text.marked_secrets import masked_text
 
@@ -217,7 +217,7 @@ def brief_lines(details: CallDetails, task: str, wait: str, width: int) -> list[
         rows += _labelled("result", _compact(details.result), width)
 
     frames = traceback_lines(call.failure) if call.failure else []
-    trace = [_with_file_name(row, width - _LABEL) for row in frames]
+    trace = [_with_file_name(within_project(row), width - _LABEL) for row in frames]
     printed = [line(printable(row)) for row in final_text(call.output).splitlines()]
     for title, lines in (("", trace), ("output", printed[-_BRIEF_OUTPUT:])):
         rows += [_after_label("" if n else title, row) for n, row in enumerate(lines)]

@@ -4,6 +4,7 @@ An `Explanation` compares failed calls with the successful ones of their socket.
 that hold far more often for the failed ones (`model/calls/causes.py`).
 """
 
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
@@ -110,6 +111,12 @@ def cause_lines(explanation: Explanation) -> list[Line]:
             for condition in cause.alike
         ]
     return [*rows, *(line((f"note: {note}", Tone.DIM)) for note in explanation.notes)]
+
+
+def within_project(row: Line) -> Line:
+    """Return a line of a traceback without the folder in which a host keeps the project."""
+    text = re.sub(r'(?<=File ")[^"]*/[0-9a-f]{40}-project/', "", row.text)
+    return row if text == row.text else line((text, Tone.DIM))
 
 
 def traceback_lines(failure: Failure) -> list[Line]:
