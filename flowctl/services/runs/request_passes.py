@@ -6,7 +6,7 @@ intervals, until no queued message may still get the tags, and no cancelled run 
 """
 
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from math import inf
@@ -96,8 +96,7 @@ class RequestPasses:
 
     def _pass(self, request: TagRequest) -> Iterator[None]:
         """Go through the runs of a request; yields between the portions."""
-        settings = replace(self._control.settings, network=request.network)
-        control = replace(self._control, settings=settings)
+        control = _in_network(self._control, request.network)
         requests = control.store.traffic.tag_requests
         rules = _cancellations_up_to(control, request)
 
@@ -115,8 +114,7 @@ class RequestPasses:
             if index:
                 yield
             sent = {str(match.run_id): match.at for match in portion}
-            starts = requests.run_starts(list(sent))
-            sent |= starts
+            sent |= requests.run_starts(list(sent))
             earlier = [match for match in portion if sent[match.run_id] < request.at]
             if request.action is TagAction.CANCEL:
                 ids = [match.run_id for match in earlier if match.run_id not in own_spared]
@@ -129,8 +127,7 @@ class RequestPasses:
                 }
                 others = [match for match in earlier if match.run_id != request.spared_run]
                 is_last &= _delete(control, request, others, cancelled)
-                undated = [id_ for id_ in sent if id_ not in starts and sent[id_] >= request.at]
-                is_last &= not _is_any_cancelled(control, undated)
+                is_last &= not _may_hide_earlier_send(control, request, sent)
 
         if request.action is TagAction.DELETE:
             tagged_deletions.erase_expired(control, request.selector, request.at)
@@ -180,6 +177,10 @@ class RequestPasses:
         return not all(has_received(*receivers[queue], read_at, received_by) for queue in filled)
 
 
+def _in_network(control: Control, network: str) -> Control:
+    return replace(control, settings=replace(control.settings, network=network))
+
+
 def _cancellations_up_to(control: Control, request: TagRequest) -> list[TagRule]:
     """Return the cancellations up to a request that concern all its runs."""
     if request.action is TagAction.CANCEL:
@@ -219,14 +220,20 @@ def _delete(
     return not reopened and not any(is_due(id_, calls.run(id_)) for id_ in deletion.open_runs)
 
 
-def _is_any_cancelled(control: Control, run_ids: Sequence[str]) -> bool:
-    """Return whether one of these runs, whose tags are later than a request, is cancelled.
+def _may_hide_earlier_send(
+    control: Control, request: TagRequest, sent: Mapping[str, datetime]
+) -> bool:
+    """Return whether a run that looks later than a request is cancelled, and has no stored start.
 
     A cancellation moves a delayed call to its queue. Until a worker records that call, only the end
     of its delay is stored, although the call may have been sent before the request.
     """
-    runs = [Cancellable(run_id, run_id=run_id, cleans_up=False) for run_id in run_ids]
-    return bool(runs and control.store.traffic.cancels.find_cancelled(runs))
+    traffic = control.store.traffic
+    later = [
+        Cancellable(id_, run_id=id_, cleans_up=False) for id_ in sent if sent[id_] >= request.at
+    ]
+    cancelled = set(traffic.cancels.find_cancelled(later)) if later else set()
+    return bool(cancelled and cancelled - traffic.tag_requests.run_starts(cancelled).keys())
 
 
 def _was_over(control: Control, run_id: str, calls: Sequence[Call], at: datetime) -> bool:
