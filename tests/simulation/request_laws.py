@@ -2,13 +2,18 @@
 
 No function may start for a send before the requests, and nothing of such a send stays on record.
 Another tenant, and a later send of the same tenant, are not concerned.
+
+A local run draws no duplicates meanwhile. Only its record shows that a call has ended, so a duplicate that arrives after the
+deletion gets a new one.
 """
 
 from collections.abc import Iterator
 from dataclasses import replace
 from random import Random
 from typing import TYPE_CHECKING
+from unittest.mock import patch
 
+from agentd.local.delivery_order import DrawnOrder
 from flowctl.client.values import payload
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.calls.tag_requests import TagAction
@@ -51,7 +56,8 @@ def violations(runtime: Runtime, trial: Trial) -> Iterator[Violation]:
     for action in TagAction:
         tag_requests.store(control, action, ("tenant=gone",), force=False)
     kept.add(send("gone"))
-    runtime.come_to_rest([trial])
+    with patch.object(DrawnOrder, "is_repeated", lambda _order: False):
+        runtime.come_to_rest([trial])
 
     started = {attempt.run for attempt in trial.ledger.read()}
     recorded = {call.run_id for call in control.store.traffic.calls.of_runs([*removed, *kept])}

@@ -225,7 +225,7 @@ TESTED = (
     ),
     Seeds("repaired-outages", SERIES["outages"], (), (3, 44), _servers_were_down),
     Seeds("repaired-long-calls", SERIES["long-calls"], (), (27,)),
-    Seeds("repaired-requests", SERIES["requests"], (), (71230035,)),
+    Seeds("repaired-requests", SERIES["requests"], (), (71230035, 71230045)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),
     Seeds("rare-workers", SERIES["workers"], (), (37, 196)),
