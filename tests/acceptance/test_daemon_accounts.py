@@ -3,8 +3,11 @@
 import copy
 import hmac
 import json
+import os
+import signal
 from collections.abc import Iterator
 from contextlib import closing
+from threading import Timer
 
 import pika
 import psycopg2
@@ -234,7 +237,12 @@ def test_a_caller_reaches_only_its_sockets(shop: Stage) -> None:
         price["sockets"]["total"] = {"task": "total", "queue": {"max_length": 50}}  # a new queue
         shop.apply({"price": price})
         assert run("call", "price.total", "4") == "16"
-        shop.command("rename", "processor", "price", "cost", "--wait")
+
+        # The caller sends before the scheduler has created the queue of the new name.
+        scheduler = cluster.daemons["s1"].process.pid
+        os.kill(scheduler, signal.SIGSTOP)
+        Timer(4.0, os.kill, (scheduler, signal.SIGCONT)).start()
+        shop.command("rename", "processor", "price", "cost")
         assert run("call", "cost.total", "5") == "20"
     finally:
         cluster.flowctl("user", "delete", "till", "-y")

@@ -55,6 +55,8 @@ _TAGGED_AT_ONCE = 2 * BATCH
 _NOTE_TIMEOUT = 2.0
 _CREATION_PAUSES = Backoff(0.05, 1.2, factor=4.0)
 """Seconds before each further attempt at a queue without a limit that refuses messages."""
+_ATTEMPTS_OF_CALLERS = 15
+"""At a missing queue; they take about as many seconds."""
 
 
 def publish(
@@ -204,11 +206,7 @@ def _publish_all(
     if not progress.reasons:
         return
     if "unroutable" in progress.reasons.values():
-        # Nobody has used the queue yet. It is made only now, as it nearly always is there.
-        # Not in an outage, in which the socket may be one that was removed since it was read.
-        with needing_database(control, f"{socket.name} has no queue, and to create it"):
-            queues.declare(control, queues.socket_specs(socket))
-        progress.repeat(outgoing, ("unroutable",))
+        _repeat_with_queue(control, socket, outgoing, progress)
     # RabbitMQ refuses messages while another process creates the queue, exactly as if it were full.
     if _is_refused(progress.reasons) and not socket.spec.queue.max_length:
         # The first attempt was made above.
@@ -218,6 +216,24 @@ def _publish_all(
                 break
     if progress.reasons:
         raise PublishFailed(progress.reasons)
+
+
+def _repeat_with_queue(
+    control: Control, socket: Socket, outgoing: Sequence[Outgoing], progress: _Progress
+) -> None:
+    """Publish again once a missing queue exists; it is made only now, as it nearly always does."""
+    attempts = 1
+    try:
+        # Not in an outage, in which the socket may be one that was removed since it was read.
+        with needing_database(control, f"{socket.name} has no queue, and to create it"):
+            queues.declare(control, queues.socket_specs(socket))
+    except StateDenied:  # a caller must wait until the scheduler has seen the change
+        attempts = _ATTEMPTS_OF_CALLERS
+
+    for _ in poll(_CREATION_PAUSES, attempts=attempts, timeout=until_deadline()):
+        progress.repeat(outgoing, ("unroutable",))
+        if "unroutable" not in progress.reasons.values():
+            return
 
 
 def _prepare_urgency(control: Control, socket: Socket, messages: Sequence[Message]) -> None:
