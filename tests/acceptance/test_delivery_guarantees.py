@@ -103,6 +103,7 @@ def test_a_call_runs_once_while_the_broker_restarts(
         ids = [*net.send("a.gated", ["x"])]
         net.await_executions(1)
         ids += net.send("a.step", list(range(20)))
+        rabbit_server.save_queue_names()
         rabbit_server.kill()
         rabbit_server.start()
         net.open_gate()

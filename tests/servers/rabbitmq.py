@@ -172,6 +172,10 @@ class RabbitServer:
         self._beam.wait(60)
         self._forget("beam")
 
+    def save_queue_names(self) -> None:
+        """Let new quorum queues survive `kill`; RabbitMQ saves their names half a second late."""
+        self._evaluate("[dets:sync(Table) || Table <- dets:all()], ok")
+
     def pause(self) -> None:
         os.kill(self.pid, signal.SIGSTOP)
 
