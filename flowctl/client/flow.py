@@ -153,6 +153,9 @@ class Flow:
         """Return a handle for the call with this ID, which any process may have sent.
 
         The call is not looked up, because its record exists only once a worker has received it.
+
+        Raises:
+            InvalidInput: it is a beginning of an ID with fewer than 12 digits.
         """
         return Handle(self._session, given_call(self._session, call_id))
 
