@@ -79,10 +79,11 @@ def calls_of_fork(
 
     absences = [slot for slot in slots if slot.message.content_type == ABSENT]
     has_failure = any(reason_of(slot.message) is Reason.FAILURE for slot in absences)
-    if len(pairings) == 1 and pairings[0].runs and not has_failure:
+    tickets = {key: whole.without(route.own_collectors) for key, whole in tickets.items()}
+    is_one_call = len(pairings) == 1 and pairings[0].runs and not has_failure
+    if is_one_call and _has_all_collectors(pairings[0], absences, tickets):
         return None
 
-    tickets = {key: whole.without(route.own_collectors) for key, whole in tickets.items()}
     sent: list[Outgoing] = []
     shares = zip(pairings, _shares(pairings, tickets), strict=True)
     for number, (pairing, share) in enumerate(shares):
@@ -93,6 +94,17 @@ def calls_of_fork(
     for slot in absences:
         sent += tickets[id(slot)].pass_on(sender, (), slot.message.id, reason_of(slot.message))
     return sent
+
+
+def _has_all_collectors(
+    pairing: Pairing, absences: Sequence[Slot], tickets: dict[int, Tickets]
+) -> bool:
+    """Return whether a call may take over the tickets of the absences in its join.
+
+    Otherwise its result would fill the list of a generator from which none of its values descends.
+    """
+    of_values = {name for slot in pairing.values for name in tickets[id(slot)].carried}
+    return all(of_values.issuperset(tickets[id(slot)].carried) for slot in absences)
 
 
 def _shares(pairings: Sequence[Pairing], tickets: dict[int, Tickets]) -> Iterable[Tickets]:
