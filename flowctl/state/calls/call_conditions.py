@@ -10,7 +10,7 @@ from typing import Any
 
 from peewee import SQL, Case, fn
 
-from flowctl.model.addresses import address_of
+from flowctl.model.addresses import DEAD, address_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import REMOVED
 from flowctl.model.states import TERMINAL, CallStatus
@@ -64,7 +64,7 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
         where.append(_mentions(call_filter.text))
     if call_filter.is_unretried:
         # While its dead letter waits, as a gather does for it, a repeated failure is still listed.
-        where.append(~is_repeated() | _has_parked_message())
+        where.append(~is_repeated() | _has_dead_letter())
     if call_filter.is_left_behind:
         # The composition of a step fails or stays open, which shows already.
         where += [SQL(IS_UNRUN), CallRow.error.startswith(f"{REMOVED}:"), CallRow.canvas == ""]
@@ -139,9 +139,11 @@ def _own_work(call_filter: CallFilter) -> list[Any]:
     return [~NEEDS_NO_ATTENTION if is_failed else former_records.NOT_RELAY]
 
 
-def _has_parked_message() -> Any:
+def _has_dead_letter() -> Any:
+    """Return the condition that a call has a dead letter; the trash may have a duplicate of it."""
     row = ParkedMessageRow
-    return fn.EXISTS(row.select(SQL("1")).where(row.message_id == CallRow.id))
+    is_dead = row.queue.ilike(f"%.%.%{DEAD}")
+    return fn.EXISTS(row.select(SQL("1")).where(row.message_id == CallRow.id, is_dead))
 
 
 def _ran_by(call_filter: CallFilter) -> list[Any]:
