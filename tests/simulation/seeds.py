@@ -156,7 +156,12 @@ TESTED = (
     Seeds("delayed-histories", SERIES["histories"], (34, 817, 971)),
     # These once broke a law.
     Seeds("cyclic-steps", SERIES["workers"], (30,)),
-    Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073, 19669, 16541038, 56420809)),
+    Seeds(
+        "repaired-flows",
+        SERIES["flows"],
+        (358, 611, 5027),
+        (3073, 19669, 16541038, 56420809, 91513261),
+    ),
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds(
         "undone-removals",
@@ -198,12 +203,12 @@ TESTED = (
         (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065, 64198574, 9651737, 16963130, 82957766),
     ),
     Seeds("purged-keys", SERIES["combined-disturbed-workers"], (), (95412656, 16963296)),
-    Seeds("cancelled-keys", SERIES["restarts"], (), (95412590, 95412614, 16962989)),
+    Seeds("cancelled-keys", SERIES["restarts"], (), (95412590, 95412614, 16962989, 91513211)),
     Seeds(
         "repaired-extensions",
         SERIES["extensions"],
         (136, 149),
-        (145, 193, 196, 16541013, 32017039, 88060780, 95412584, 9651752, 9652090),
+        (145, 193, 196, 16541013, 32017039, 88060780, 95412584, 9651752, 9652090, 91513238),
     ),
     Seeds(
         "repaired-advice",

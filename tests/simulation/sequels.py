@@ -103,7 +103,7 @@ class Sequels:
             )
         if record.canvas and not (record.is_handler or left_out or nodes[chosen.socket].loop):
             yield Violation("a step runs alone unasked", chosen.socket)
-        socket = sockets.find(control, self._trial.address(chosen.socket))
+        socket = sockets.find(control, f"{record.network}/{record.socket}")
         gathers = replayed_joins.gathers(repeating.collectors_around(control, socket))
         ends = [name for one in gathers if (name := self._trial.name_of(one.socket))]
         only_gathering = [name for name in ends if len(self._flow.entering(name)) == 1]

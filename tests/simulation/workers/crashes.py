@@ -85,7 +85,7 @@ class Crashes:
         clock = self._control.clock
         trial = self.trial
         start = _Start(call, pid, clock.now().timestamp(), trial.is_repaired)
-        earlier = self._starts.get(key_of(call.message))
+        earlier = self._starts.get(key_of(call.message)) or self._lost_claim(pid, call)
         self._starts[key_of(call.message)] = start
         if call.route.socket.spec.at_most_once:
             self._note_single_start(call)
@@ -97,6 +97,15 @@ class Crashes:
             return
         if earlier.is_repaired == start.is_repaired or self._is_restored_copy(call):
             trial.ledger.lose(call.message.id, earlier.at)
+
+    def _lost_claim(self, pid: int, call: ActiveCall) -> _Start | None:
+        """Return the start of a call without a record whose claim has returned as the next attempt."""
+        start = self._starts.get((call.message.id, call.message.attempt - 1))
+        if start is None or start.pid == pid or _is_recorded(call):
+            return None
+
+        is_reissued = start.call.was_claimed and call.message.polls > start.call.message.polls
+        return start if is_reissued else None
 
     def _note_single_start(self, call: ActiveCall) -> None:
         start = key_of(call.message), self.trial.is_repaired
