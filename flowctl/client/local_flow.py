@@ -29,7 +29,7 @@ from flowctl.base.config import cluster_use
 from flowctl.base.distributions import require_cluster
 from flowctl.client.approvals import ApprovalClient
 from flowctl.client.compositions import app_of, canvas_of
-from flowctl.client.handles import Approval, Handle, Trace, approvals_of, recorded_call
+from flowctl.client.handles import Approval, Handle, Trace, approvals_of, given_call, recorded_call
 from flowctl.client.local import Recipes, read_one
 from flowctl.client.local_schedules import with_schedules
 from flowctl.client.local_warnings import warn_once, warn_test
@@ -661,7 +661,10 @@ class _Dispatcher(sending.Dispatcher):
         return self._flow._send_composition(composition, options)
 
     def handle(self, task: Task[..., Any], call_id: str) -> Handle[Any]:
-        return _LocalHandle(self._flow, recorded_call(call_id), *converters_of(task))
+        flow = self._flow
+        with flow._lock:
+            call = given_call(flow._session, call_id)
+        return _LocalHandle(flow, call, *converters_of(task))
 
     def schedule_client(self, app: App, task: Task[..., Any] | None) -> Any:
         flow = self._flow

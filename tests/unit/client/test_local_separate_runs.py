@@ -6,6 +6,7 @@ import pytest
 
 from flowctl import App, Composition, Context, Flow
 from flowctl.client.local_flow import LocalFlow
+from flowctl.errors import InvalidInput
 from flowctl.features.monitoring.jobs.send_learner import SendLearner
 from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.calls.run_folding import Unfolding
@@ -195,3 +196,11 @@ def test_a_trace_shows_the_separate_runs_that_continue(flow: LocalFlow) -> None:
     assert last.endswith(" and 9 more")
     assert last in [row.text for row in terminal_lines(run, Unfolding(), 200)]
     assert describe_run(flow._control, handle.id).document["separate"]["count"] == 12
+
+
+def test_a_handle_refuses_a_short_id_as_on_a_cluster(flow: LocalFlow) -> None:
+    (call_id,) = relay.call([1])
+
+    with pytest.raises(InvalidInput, match="anyone can guess"):
+        receive.handle(call_id[:4])
+    assert receive.handle(call_id).result() == 1
