@@ -65,7 +65,9 @@ def _link(title: str, heading: str) -> str:
 
 def _parameters(command: Any) -> Iterator[str]:
     ctx = typer.Context(command)
-    records = filter(None, (parameter.get_help_record(ctx) for parameter in command.params))
+    # The page says once that a change without a prompt accepts `-y` too.
+    used = [option for option in command.params if option.expose_value or "-y" not in option.opts]
+    records = filter(None, (parameter.get_help_record(ctx) for parameter in used))
     if items := [f"- `{name}`: {_text(text)}" for name, text in records]:
         yield "\n".join(items)
 
