@@ -43,12 +43,14 @@ REAL: Durations = {
     "longest": 2,
     "partner": 45,
 }
+PROCESSOR_RATE = 20
+"""Calls a second in the processor `rated`."""
 PROCESSORS: dict[str, Document] = {
     "plain": {},
     "wide": {"concurrency": 3, "calls_per_executor": 3},
     "typed": {"typed": True},
     "rated": {
-        "rate": {"calls": 20, "per": "1s", "scope": "processor"},
+        "rate": {"calls": PROCESSOR_RATE, "per": "1s", "scope": "processor"},
         "retry": {"max": 1, "backoff": "1s", "cap": "1s", "on": ["KeyError"]},
         "timeout": "1h",
     },

@@ -16,6 +16,7 @@ from tests.simulation.functions import POLL_INTERVAL, SEND_OPTIONS, Attempt
 from tests.simulation.graph import Flow, Node, Plug
 from tests.simulation.interpreter import Expected
 from tests.simulation.laws import Claims, Violation, unmet
+from tests.simulation.recipes import PROCESSOR_RATE
 from tests.simulation.records import Records
 from tests.simulation.trial import Trial
 
@@ -53,7 +54,15 @@ class TimeLaws:
 
     def _spare(self, node: Node, seconds: float = 0.0) -> float | None:
         is_held = {"limit", "fair", "debounce", "batch", "rate"} & node.keys.keys()
-        return None if is_held or self._flow.cluster else seconds
+        return None if is_held or self._flow.cluster else seconds + self._shared_rate(node)
+
+    def _shared_rate(self, node: Node) -> float:
+        """Return the seconds in which the rate of a processor lets all its calls start."""
+        if node.processor != "rated":
+            return 0.0
+
+        nodes = self._flow.nodes
+        return sum(nodes[a.socket].processor == "rated" for a in self._attempts) / PROCESSOR_RATE
 
     def _of_start(self, call: Call, node: Node, first: Attempt) -> Claims:
         spare = self._spare(node)
