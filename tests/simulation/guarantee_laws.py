@@ -11,8 +11,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from flowctl.errors import FlowError
+from flowctl.model.addresses import split_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
@@ -53,6 +55,10 @@ class GuaranteeLaws:
         every = CallFilter(all_records=True, limit=_ALL)
         return {call.id: call for call in calls.page(self._control, every)[0]}
 
+    def _held(self) -> list[HeldCall]:
+        """Return the calls that a limit holds; they are listed, but have no record yet."""
+        return self._control.store.traffic.held.calls(HeldQuery(reason=HoldReason.LIMIT))
+
     def _has_run(self, send: Send, id_: str, attempts: list[Attempt]) -> bool:
         entry = (send.target, values.input_text(values.sent_arguments(send)))
         return any((a.socket, a.input) == entry and a.run == id_ for a in attempts)
@@ -61,13 +67,14 @@ class GuaranteeLaws:
         self, attempts: list[Attempt], records: dict[str, Call]
     ) -> Iterator[Violation]:
         """An exact repeat has the ID and the input of the first send, and so shares its fate."""
+        held = {call.message.id for call in self._held()}
         for send, id_ in self._trial.accepted:
             record = records.get(id_)
             if self._flow.nodes[send.target].has_function:
                 has_run = self._has_run(send, id_, attempts)
             else:
                 has_run = any(a.run == id_ for a in attempts) or _has_finished(record)
-            if not (has_run or (record and record.status in _VISIBLE)):
+            if not (has_run or id_ in held or (record and record.status in _VISIBLE)):
                 status = record.status if record else "no record"
                 yield Violation(LOST_SEND, f"{send.target} <- r{send.number}: {status}")
 
@@ -91,6 +98,9 @@ class GuaranteeLaws:
                 call.status in _VISIBLE and id_ not in started
                 for id_, call in records.items()
                 if self._trial.name_of(call.socket) == target
+            )
+            visible += sum(
+                self._trial.name_of(split_queue(call.socket)[1]) == target for call in self._held()
             )
             if unrun.total() > visible:
                 yield Violation(LOST_SEND, listed((target, text) for text in unrun))
