@@ -807,6 +807,7 @@ class Worker:
             for call in self._in_flight.values():
                 call.has_met_outage = True
         if self._reporter.set_outage(source, why):
+            self._next_tick = 0.0  # it decides whether to consume, and may be seconds away
             self._report()
 
     def _set_broker_state(self, up: bool, why: str) -> None:
