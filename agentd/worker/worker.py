@@ -783,7 +783,6 @@ class Worker:
 
     def _return(self, calls: Sequence[ActiveCall]) -> None:
         self._committer.give_up(calls)
-        self._consumer.nack([tag for call in calls for tag in call.take_tags()])
         self._release(calls)
 
     def _report(self) -> None:

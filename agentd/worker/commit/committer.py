@@ -40,6 +40,7 @@ from agentd.worker.commit.repeated_keys import (
 )
 from agentd.worker.commit.replies import replies_from_record, replies_of, superseded_replies
 from agentd.worker.commit.requests import CallRequest, Serving, serve
+from agentd.worker.commit.returns import Returns
 from agentd.worker.commit.single_starts import record_starts, refuse_started, withdraw_starts
 from agentd.worker.commit.start_counts import (
     CRASH_LOOP,
@@ -99,6 +100,7 @@ class Committer:
         self._consumer = consumer
         self._callbacks = callbacks
         self._duplicates = Duplicates(control, worker, lambda: callbacks.assignment().workers > 1)
+        self._returns = Returns(consumer)
         self._outputs = Outputs(
             control,
             self._acknowledge,
@@ -135,6 +137,7 @@ class Committer:
             self._held.give_back,
             self._note_long_calls,  # before the release of calls that were returned since
             self._duplicates.release,
+            self._returns.finish,
             self._duplicates.lease,
             self._look_up,
             self._store_arrivals,
@@ -246,6 +249,7 @@ class Committer:
         self._queue.add(self._withdraw_starts, [call for call in counted if call.start_token])
         self.clear_starts([call for call in counted if call.is_counted])
         self._queue.add(self._duplicates.release, [call.message.id for call in calls])
+        self._queue.add(self._returns.finish, self._returns.begin(calls))
         self.give_back([call.place for call in calls if call.place])
         if steps := [step.as_repeat() for step in _outbox_entries(calls)]:
             self._outputs.publish([OutputBatch([], steps)])
@@ -731,6 +735,7 @@ class Committer:
                 value = act()
             except Unavailable as error:
                 self._set_error(str(error))
+                self._returns.finish_all()
             else:
                 self._set_error("")
                 return value

@@ -20,6 +20,7 @@ from agentd.worker.commit.start_counts import (
     trial_seconds,
 )
 from flowctl.base.clock import SystemClock
+from flowctl.errors import StateUnavailable
 from flowctl.model.calls.call_events import LostStart
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
@@ -53,7 +54,7 @@ def keeper(
     store: Store, runnable: SimpleQueue[list[ActiveCall]], released: SimpleQueue[list[ActiveCall]]
 ) -> Iterator[Committer]:
     control: Any = SimpleNamespace(clock=SystemClock(), store=store, broker=Broker())
-    consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
+    consumer: Any = SimpleNamespace(ack=lambda _: None, nack=lambda _: None, queues=frozenset)
     answers = CommitterCallbacks(
         on_counted=lambda _filled: None,
         post=lambda work: work(),
@@ -113,6 +114,37 @@ def test_a_counted_call_that_returns_to_its_queue_has_lost_no_start(
     keeper.give_up([one])
     keeper.stop(TIMEOUT)
     assert store.events.lost_starts(["c1"]) == {}
+
+
+def test_a_delivery_returns_only_after_its_lease_has_ended(
+    keeper: Committer, store: Store, runnable: SimpleQueue[list[ActiveCall]]
+) -> None:
+    was_leased = []
+    keeper._consumer.nack = lambda _tags: was_leased.append(store.traffic.owners.is_attended("c1"))
+    keeper.look_up([one := came_back(1)])
+    runnable.get(timeout=TIMEOUT)
+    assert store.traffic.owners.is_attended("c1")
+
+    keeper.give_up([one])
+    keeper.stop(TIMEOUT)
+    assert was_leased == [False]
+
+
+def test_a_delivery_returns_with_its_lease_while_the_database_is_down(
+    keeper: Committer, store: Store, runnable: SimpleQueue[list[ActiveCall]], monkeypatch
+) -> None:
+    returned = SimpleQueue()
+    keeper._consumer.nack = returned.put
+    keeper.look_up([one := came_back(1)])
+    runnable.get(timeout=TIMEOUT)
+    tags = list(one.tags)
+
+    def refuse(*_arguments):
+        raise StateUnavailable("the connection was refused")
+
+    monkeypatch.setattr(type(store.traffic.owners), "release", refuse)
+    keeper.give_up([one])
+    assert returned.get(timeout=TIMEOUT) == tags
 
 
 @pytest.mark.parametrize(
