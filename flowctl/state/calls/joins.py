@@ -71,6 +71,7 @@ _BETWEEN = (
     "SELECT socket, key FROM slot"
     " WHERE socket = {0} AND key = {1} AND argument > {2} AND argument < {3} LIMIT 1"
 )
+_BEGUN = "SELECT socket, key FROM gathering WHERE socket = {0} AND key = {1}"
 _FIRED = "SELECT call_id FROM firing WHERE call_id = {0} AND position = 0"
 _LINKS = "SELECT id, object, note FROM event WHERE object = {0} AND action = {1} LIMIT 20"
 _JOIN_OF_CALL = "SELECT socket, key, call_id, field FROM slot WHERE call_id = {0}"
@@ -445,10 +446,36 @@ def _waiting_values(database: Database, arrivals: Iterable[Arrival]) -> Queues:
         for join_key in names
         for name in names[join_key]
     ]
-    for call, slot in _first(database, limits):
+    for call, slot in _without_forks(database, limits):
         queues = waiting[slot.socket, slot.key]
         queues.setdefault(slot.argument, deque()).append((call, slot))
     return waiting
+
+
+def _without_forks(
+    database: Database, limits: Sequence[tuple[str, str, str, int]]
+) -> list[Contribution]:
+    """Return at least the `_first` values that no fork collects.
+
+    If the first call of a run is the fork, its join has the same key as the join by run.
+    """
+    values = list(_first(database, limits))
+    looks = {(slot.socket, f"{slot.key}/") for _, slot in values if _is_of_fork(slot)}
+    begun = look_up(database, _BEGUN, sorted(looks)) if looks else []
+    if not (forks := {(socket, key.removesuffix("/")) for socket, key in begun}):
+        return values
+
+    whole = [(*look[:3], _ALL) if look[:2] in forks else look for look in limits]
+    return [
+        (call, slot)
+        for call, slot in _first(database, whole)
+        if not ((slot.socket, slot.key) in forks and _is_of_fork(slot))
+    ]
+
+
+def _is_of_fork(slot: Slot) -> bool:
+    """Return whether a value has the ticket of a fork whose ID is the key of its join."""
+    return any(not ticket.socket and ticket.call_id == slot.key for ticket in slot.message.gathers)
 
 
 def _joins_with_optional(database: Database, names: Mapping[JoinKey, set[str]]) -> set[JoinKey]:
