@@ -98,6 +98,8 @@ class Trial:
         """The run of each send."""
         self.accepted: list[tuple[Send, str]] = []
         """Each send that has returned, also a repeat, with the ID of its call."""
+        self.unacknowledged: set[str] = set()
+        """The calls without a record that had started when their worker died."""
         self.forgotten_calls: dict[str, Call] = {}
         """The ended calls as they were before retention could delete them."""
         self.sent_at: list[float] = []
@@ -289,6 +291,7 @@ class Trial:
         """Raise `Unspecified` if a call without a record has run, and its duplicate has expired.
 
         After a crash, such a duplicate counts as another call; its failure must admit the doubt.
+        Only if the worker has died with the message itself, nothing can show the start.
         """
         if not self.outages:
             return
@@ -296,7 +299,11 @@ class Trial:
         nodes = self.flow.nodes
         ran = {a.call for a in observed.attempts if not nodes[a.socket].records_all}
         for call in self._control.store.traffic.calls.find(sorted(ran)):
-            if call.failure and POSSIBLE_START in call.failure.message:
+            if not call.failure:
+                continue
+
+            has_returned = call.id in self.unacknowledged and call.failure.type == "expired"
+            if has_returned or POSSIBLE_START in call.failure.message:
                 raise Unspecified(
                     "the duplicate of a call without a record has expired", Cause.CRASH
                 )

@@ -144,6 +144,8 @@ class Crashes:
                 if self._starts[key].call.starts_once:
                     self._lost_single_starts.add(call_id)
                 self.trial.ledger.lose(call_id, self._starts.pop(key).at, killed_at=now)
+            else:
+                self.trial.unacknowledged.add(call_id)
 
 
 def _is_recorded(call: ActiveCall) -> bool:
