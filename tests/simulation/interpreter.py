@@ -24,6 +24,7 @@ from tests.simulation.descent import (
     Gathered,
     Message,
     Step,
+    Way,
     is_within,
     merged,
     place_of,
@@ -521,8 +522,7 @@ class Interpreter:
         found = Gathered(message.value for message in messages)
         found.positions = [position(message.descent, gather.scope) for message in messages]
         descent = (*generator.descent, gather.scope)
-        way = (*generator.way, (0, self._flow.order_of(gather.plug)))
-        way = min((message.way for message in messages), default=way)
+        way = self._way_of_list(gather, messages)
         message = Message(found, descent, generator.run, way, generator.late | gather.late())
         if gather.has("fail"):
             if gather.state == "open":
@@ -536,6 +536,21 @@ class Interpreter:
                 self._arrive_at_join(gather.node, gather.plug.argument, message)
             else:
                 self._admit(self._call_of(gather.node, {"x": message}))
+
+    def _way_of_list(self, gather: Collector, messages: list[Message]) -> Way:
+        """Return that of its first value for which later joins wait; the end of a stream follows all."""
+        generator = gather.scope.call
+        behind = {plug.target for plug in self._flow.reach([gather.plug]) if plug.argument}
+        for message in messages:
+            if not any(own.node.name in behind and not own.plug for own in message.late):
+                return message.way
+
+        if messages and not generator.node.is_stream:
+            return messages[0].way
+        return (
+            *generator.way,
+            (generator.passed if messages else 0, self._flow.order_of(gather.plug)),
+        )
 
     def _fail_gather(self, gather: Collector, call: Call) -> None:
         errors = self._flow.leaving(gather.node.name, "error")
