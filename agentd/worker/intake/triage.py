@@ -61,7 +61,7 @@ class TriagedBatch(Struct):
     duplicates: list[tuple[int, int]] = []
     """Deliveries of calls that this worker already holds, and replies: to be acknowledged."""
     rivals: list[ActiveCall] = []
-    """Deliveries with the key of a call that this worker holds, and with other arguments."""
+    """Deliveries of a call that this worker holds with other arguments, or as another attempt."""
     unbound: list[tuple[int, int]] = []
     """Deliveries of queues that this worker no longer serves: to be returned."""
 
@@ -214,9 +214,12 @@ class Triage:
                 triaged.add_repeat(held, delivery)
             elif route is None:
                 triaged.unbound.append(delivery.tag)
+            elif (delivery.redelivered or delivery.message.again) and _has_twin(
+                key, flight, placed
+            ):
+                triaged.rivals.append(new_call(delivery, route, received_at))
             else:
-                if route.inbound is None and is_gathered_value(delivery.message):
-                    route = self._gather_route(route, delivery.message)
+                route = self._gather_route(route, delivery.message)
                 placed[key] = call = new_call(delivery, route, received_at)
                 call.delivered = delivered
                 # Listings keep their order; to read the clock takes longer.
@@ -227,8 +230,11 @@ class Triage:
     def _gather_route(self, direct: CallRoute, value: Message) -> CallRoute:
         """Return the route for a value of a gather that was moved to the queue of a socket.
 
-        It is `direct` if no plug gathers the value.
+        It is `direct` for any other message, and if no plug gathers the value.
         """
+        if direct.inbound or not is_gathered_value(value):
+            return direct
+
         for route in self.routes.values():
             plug = route.inbound
             is_gather = plug and plug.spec.gather and route.socket.name == direct.socket.name
@@ -292,6 +298,17 @@ class Triage:
             has_lane=socket.name in self.separate,
         )
         return _with_canary(route, assignment.canary.processor) if assignment.canary else route
+
+
+def _has_twin(key: Key, *held: Mapping[Key, ActiveCall]) -> bool:
+    """Return whether the attempt before or after this one is in the worker, and has not ended.
+
+    If a worker dies between a claim and its acknowledgement, the message returns, and so does the
+    claim, as the next attempt. Their lease keeps only other workers from running both.
+    """
+    call_id, attempt = key
+    twins = (calls.get((call_id, attempt + step)) for calls in held for step in (-1, 1))
+    return any(twin and twin.state is not CallState.ENDED for twin in twins)
 
 
 def _is_second_send(held: ActiveCall, message: Message) -> bool:

@@ -120,6 +120,24 @@ def test_a_retry_that_comes_before_its_call_is_released_is_run() -> None:
     assert held.tags == [(1, 1)]
 
 
+def test_a_returned_claim_and_its_redelivered_message_do_not_both_run() -> None:
+    message = delivery(8, call_id="c1", redelivered=True)
+    claim = delivery(9, call_id="c1", attempt=2, again=True)
+    other = delivery(10, call_id="c2", attempt=2, again=True)
+
+    for first, second in ((message, claim), (claim, message)):
+        found = intake().sort([first, second, other], {})
+        assert [call.message for call in found.calls.values()] == [first.message, other.message]
+        assert [call.message for call in found.rivals] == [second.message]
+
+
+def test_a_repeated_retry_runs_if_the_attempt_before_has_ended() -> None:
+    held = item(route())
+    held.state = CallState.ENDED
+    found = intake().sort([delivery(9, call_id="c1", attempt=2, again=True)], {("c1", 1): held})
+    assert (list(found.calls), found.rivals) == ([("c1", 2)], [])
+
+
 def test_malformed_message_is_rejected_with_a_stable_id() -> None:
     broken = Broken(tag=(1, 1), queue="shop.parse.rows", body=b"\xff", reason="not UTF-8")
     ids = {intake().sort([broken], {}).unreadable[0][0].message.id for _ in range(2)}
