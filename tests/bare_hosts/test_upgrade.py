@@ -13,6 +13,7 @@ from flowctl import __version__
 from flowctl.features.hosts.rules import python_build
 from tests.bare_hosts import downloads
 from tests.bare_hosts.administrator import SERVERS_HOST, Administrator, timed
+from tests.bare_hosts.ledger_app import LEDGER
 from tests.bare_hosts.load import APP, EXECUTORS, Load
 from tests.bare_hosts.machines import Site
 from tests.bare_hosts.members import MEMBERS, PATRONICTL, SLOTS, await_health
@@ -103,6 +104,12 @@ def add_private_index(site: Site, folder: Path) -> None:
         site.sh(host, _CHANGE_UNIT, "flowctl-agentd", "Environment=PIP_FIND_LINKS=/srv/private")
 
 
+def share_ledgers(site: Site, hosts: Sequence[str]) -> None:
+    """Let any user write the ledgers: the upgrade gives the app another one."""
+    for host in hosts:
+        site.sh(host, f"install -m 666 /dev/null {LEDGER}")
+
+
 def upgrade_under_load(
     admin: Administrator, load: Load, hosts: Sequence[str], executors: int = EXECUTORS
 ) -> None:
@@ -161,6 +168,7 @@ def test_one_command_moves_a_cluster_to_the_new_python_under_load(
     site: Site, admin: Administrator, old: list[str]
 ) -> None:
     site.start(*HOSTS)
+    share_ledgers(site, HOSTS)
     admin.run("host", "install", *HOSTS, "--servers", SERVERS_HOST, "--slots", "6", program=old)
     debian_python = site.sh("h2", "/opt/flowctl/current/bin/python -V").split()[1]
     assert debian_python.startswith("3.11.")
@@ -192,6 +200,7 @@ def test_one_command_upgrades_members_and_their_settings(
     site: Site, admin: Administrator, old: list[str]
 ) -> None:
     site.start(*MEMBERS)
+    share_ledgers(site, MEMBERS)
     admin.run("host", "install", *MEMBERS, "--servers", *MEMBERS, *SLOTS, program=old)
     load = Load(admin, python=old[0])
     admin.run("apply", APP, "--wait", program=old, folder=load.project)
