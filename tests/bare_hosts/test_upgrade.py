@@ -12,7 +12,7 @@ import yaml
 from flowctl import __version__
 from flowctl.features.hosts.rules import python_build
 from tests.bare_hosts import downloads
-from tests.bare_hosts.administrator import SERVERS_HOST, Administrator, timed
+from tests.bare_hosts.administrator import SERVERS_HOST, Administrator, show, timed
 from tests.bare_hosts.ledger_app import LEDGER
 from tests.bare_hosts.load import APP, EXECUTORS, Load
 from tests.bare_hosts.machines import Site
@@ -58,7 +58,6 @@ _ONLY_PREVIOUS = (
 _DAEMONS = """
 readlink /opt/flowctl/current
 systemctl show --value -p MainPID -p ExecStart flowctl-agentd flowctl-schedulerd | cut -d ';' -f 1
-pgrep -f 'agentd[.]worker' | sort
 """
 _SERVER_PIDS = "systemctl show --value -p MainPID etcd patroni rabbitmq-server"
 
@@ -130,10 +129,18 @@ def upgrade_under_load(
     load.longest_pause()
 
 
+def worker_pids(site: Site) -> dict[str, str]:
+    """Return the processes of the workers, by their command lines."""
+    lines = [site.sh(host, "pgrep -af 'agentd[.]worker '") for host in HOSTS]
+    pairs = (line.split(maxsplit=1) for line in "\n".join(lines).splitlines())
+    return {command: pid for pid, command in pairs}
+
+
 def refuse_upgrade(admin: Administrator, old: Sequence[str]) -> None:
     """Two apps cannot move to the new Python, so the upgrade changes nothing."""
     site = admin.site
     before = [site.sh(host, _DAEMONS) for host in HOSTS]
+    workers = worker_pids(site)
     with timed("refused upgrade"):
         refused = admin.attempt("host", "upgrade", "-y")
 
@@ -144,6 +151,11 @@ def refuse_upgrade(admin: Administrator, old: Sequence[str]) -> None:
     assert "moving/" not in refused.stderr
 
     assert [site.sh(host, _DAEMONS) for host in HOSTS] == before
+    # The scheduler may still balance the new apps, which ends a worker for good.
+    staying = {name: pid for name, pid in worker_pids(site).items() if name in workers}
+    show(f"workers that have left: {sorted(workers.keys() - staying.keys())}")
+    assert staying.items() <= workers.items()
+    assert len(staying) > len(workers) / 2
     query = (
         "cd /; runuser -u postgres -- psql -At flowctl -c 'SELECT max(version) FROM schema_version'"
     )
