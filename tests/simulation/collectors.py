@@ -20,6 +20,8 @@ class Collector:
     """For each lost call: wait, fail, omit, skip, stop or handled; and the call if it can be retried."""
     has_absences: bool = False
     """Whether a gather knows of a value that has ended, or of the end of a stream."""
+    has_cancellation: bool = False
+    """Whether a gather fails for a cancelled call; only that also fails the outer gathers that wait."""
     has_lost_value: bool = False
     """Whether a join lacks a value that nothing has stopped."""
     timed_out: int = 0

@@ -559,9 +559,10 @@ class Interpreter:
             # They wait for the list, and not for the report of its failure.
             call.late |= {own for own in self._open() if own.has("wait", "fail")}
         for outer in self._gathers_behind(gather.node, call.descent):
-            for verdict, lost in gather.verdicts if outer is not gather else ():
-                if verdict == "fail" and (not lost or outer.plug.keys.get("on_failure") == "fail"):
-                    outer.verdicts.append((verdict, lost))
+            fails_too = gather.has_cancellation or outer.plug.keys.get("on_failure") == "fail"
+            if outer is not gather and fails_too:
+                outer.verdicts += [own for own in gather.verdicts if own[0] == "fail"]
+                outer.has_cancellation |= gather.has_cancellation
         self._expected.failures[gather.node.name, "incomplete"] += 1
         self._send(call, "error", values.description("incomplete", {}), FAILED)
 
@@ -769,6 +770,7 @@ class Interpreter:
             if collector in call.late:
                 continue
             collector.verdicts.append((verdict, call if end == "failed" else None))
+            collector.has_cancellation |= end == "cancelled" and verdict == "fail"
             if verdict in ("skip", "stop") and collector.scope:
                 place = place_of(descent, collector.scope) + (call.passed,) * node.is_stream
                 self._stops[collector.node.name, collector.scope].append(
