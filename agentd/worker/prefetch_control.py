@@ -65,6 +65,11 @@ class PrefetchControl:
         self._rated_gathers = RatedGathers()
         self._counted = 0
         self._has_claims = False
+        """Whether a running call has no delivery, so that its end frees no prefetch."""
+        self._lost_tags: set[Tag] = set()
+        """The deliveries that running calls had when the connection was lost."""
+        self._void_tags: set[Tag] = set()
+        """Those of them whose messages have not returned to this worker."""
         self._is_limited = True
         """Whether something else than the decision limits the prefetch."""
         self._has_stuck_gathers = False
@@ -135,7 +140,7 @@ class PrefetchControl:
         self.is_open = accepts and self._partitions.has_loaded and holding.slots > 0
 
         running = self._sides.in_use.running_calls()
-        self._has_claims = any(call.state is CallState.CLAIMED for call in running)
+        self._has_claims = any(map(self._lacks_delivery, running))
         now = admission.clock.monotonic()
         by_rate = self._prefetch_by_rate(len(running) + self._sides.extra, now)
         most = min(most, by_rate) if self.is_open else 0
@@ -170,8 +175,18 @@ class PrefetchControl:
 
         return self._note_surplus() or not accepts
 
+    def note_disconnection(self, running: Iterable[ActiveCall]) -> None:
+        """Remember the deliveries that the broker no longer counts."""
+        self._lost_tags = {tag for call in running for tag in call.tags[:1]}
+
     def _note_surplus(self) -> bool:
         """Return whether the waiting calls are too many or too old, and note their lanes."""
+        # Another message has taken the room for a redelivery, and would return again and again.
+        if self._lost_tags and self.holding.is_stuck and self._admission.waiting:
+            self._void_tags = self._lost_tags
+            self._lost_tags = set()
+            self.due = 0.0
+
         if self.holding.is_stuck or self.holding.returns_waiting:
             self.note_returned(self._admission.waiting)
             return True
@@ -274,9 +289,12 @@ class PrefetchControl:
         call = call.members[0] if call.members else call
         if call.place:
             return call.route.socket.name if call.route.has_lane else _HELD
-        # A claimed call occupies an executor, but is acknowledged.
-        tags = () if call.state is CallState.CLAIMED else call.tags[:1]
+        tags = () if self._lacks_delivery(call) else call.tags[:1]
         return self._consumer.lane_of(tags[0]) if tags else ""
+
+    def _lacks_delivery(self, call: ActiveCall) -> bool:
+        """Return whether a running call is acknowledged, or has lost its message."""
+        return call.state is CallState.CLAIMED or not self._void_tags.isdisjoint(call.tags[:1])
 
     def _prefetch_of_socket(
         self, socket: str, calls: int, running: Sequence[ActiveCall], most: int, *, yields: bool

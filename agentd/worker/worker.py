@@ -816,6 +816,7 @@ class Worker:
         if not up:  # the broker redelivers everything, perhaps to other workers
             self._give_back()
             self._committer.lease(self._executors.calls())
+            self._prefetch.note_disconnection(self._executors.calls())
 
     def _close(self) -> None:
         self._set_prefetch()

@@ -244,7 +244,7 @@ TESTED = (
         (10958624, 16541042, 64198573, 95412608, 95412697, 82957661, 82957955),
     ),
     Seeds("repaired-outages", SERIES["outages"], (), (3, 44, 81759447), _servers_were_down),
-    Seeds("repaired-long-calls", SERIES["long-calls"], (), (27, 58629442)),
+    Seeds("repaired-long-calls", SERIES["long-calls"], (), (27, 58629442, 5529396)),
     Seeds("repaired-requests", SERIES["requests"], (), (71230035, 71230045)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),
