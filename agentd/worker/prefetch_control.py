@@ -64,8 +64,8 @@ class PrefetchControl:
         self._lane_turns = LaneTurns()
         self._rated_gathers = RatedGathers()
         self._counted = 0
-        self._has_claims = False
-        """Whether a running call has no delivery, so that its end frees no prefetch."""
+        self._has_call_without_delivery = False
+        """The end of such a call frees no prefetch at the broker."""
         self._lost_tags: set[Tag] = set()
         """The deliveries that running calls had when the connection was lost."""
         self._void_tags: set[Tag] = set()
@@ -106,7 +106,7 @@ class PrefetchControl:
     def note_change(self) -> None:
         """Note that calls have arrived, started or ended."""
         recent = self._sides.stable.recent
-        has_others = self._has_claims or self._admission.canary
+        has_others = self._has_call_without_delivery or self._admission.canary
         if has_others or (is_outdated(self.holding, recent, self._counted) and self._may_differ()):
             self.due = 0.0
 
@@ -140,7 +140,7 @@ class PrefetchControl:
         self.is_open = accepts and self._partitions.has_loaded and holding.slots > 0
 
         running = self._sides.in_use.running_calls()
-        self._has_claims = any(map(self._lacks_delivery, running))
+        self._has_call_without_delivery = any(map(self._lacks_delivery, running))
         now = admission.clock.monotonic()
         by_rate = self._prefetch_by_rate(len(running) + self._sides.extra, now)
         most = min(most, by_rate) if self.is_open else 0

@@ -19,7 +19,10 @@ class Returns:
         """No set, because `pop` must decide which thread returns a delivery."""
 
     def begin(self, calls: Sequence[ActiveCall]) -> list[Tag]:
-        """Return deliveries to their queues; if a call may have a lease, give them for `finish`."""
+        """Give the deliveries back now, unless a call may have a lease.
+
+        The result has the tags that still wait. Pass them to `finish` after the leases have ended.
+        """
         tags = [tag for call in calls for tag in call.take_tags()]
         if any(call.may_be_duplicate for call in calls):
             self._waiting.update(dict.fromkeys(tags, True))
@@ -34,5 +37,5 @@ class Returns:
             self._consumer.nack(waiting)
 
     def finish_all(self) -> None:
-        """Wait no longer: without the database, no lease can end, and other workers may have it."""
+        """Return all at once, for an outage of the database: other workers may still reach it."""
         self.finish(list(self._waiting))

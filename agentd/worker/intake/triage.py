@@ -214,9 +214,7 @@ class Triage:
                 triaged.add_repeat(held, delivery)
             elif route is None:
                 triaged.unbound.append(delivery.tag)
-            elif (delivery.redelivered or delivery.message.again) and _has_twin(
-                key, flight, placed
-            ):
+            elif _has_twin(delivery, flight, placed):
                 triaged.rivals.append(new_call(delivery, route, received_at))
             else:
                 route = self._gather_route(route, delivery.message)
@@ -300,13 +298,16 @@ class Triage:
         return _with_canary(route, assignment.canary.processor) if assignment.canary else route
 
 
-def _has_twin(key: Key, *held: Mapping[Key, ActiveCall]) -> bool:
-    """Return whether the attempt before or after this one is in the worker, and has not ended.
+def _has_twin(delivery: Delivery, *held: Mapping[Key, ActiveCall]) -> bool:
+    """Return whether a repeated delivery meets the attempt before or after it, still unfinished.
 
     If a worker dies between a claim and its acknowledgement, the message returns, and so does the
     claim, as the next attempt. Their lease keeps only other workers from running both.
     """
-    call_id, attempt = key
+    if not (delivery.redelivered or delivery.message.again):
+        return False
+
+    call_id, attempt = key_of(delivery.message)
     twins = (calls.get((call_id, attempt + step)) for calls in held for step in (-1, 1))
     return any(twin and twin.state is not CallState.ENDED for twin in twins)
 
