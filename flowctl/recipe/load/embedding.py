@@ -18,7 +18,7 @@ from itertools import chain
 
 from msgspec import json, structs
 
-from flowctl.errors import NotFound
+from flowctl.errors import NotFound, Refused
 from flowctl.model.addresses import (
     SocketName,
     SocketReference,
@@ -601,6 +601,7 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
 
     Raises:
         NotFound: that network has no entry of this name, or several.
+        Refused: the results would take the plug of another entry.
     """
     placeholder = next(
         (
@@ -613,7 +614,8 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
     if placeholder is None or not placeholder.network:
         return None
 
-    sockets = _copied_sockets(spec, placeholder.name)
+    copies = _copies(spec, placeholder.name, placeholder.network)
+    sockets = OpenSockets(copies.processors, copies.plugs)
     short_name = short_name_of(SocketName(name))
     aliases = {
         alias: f"{placeholder.name}-{socket}" for alias, socket in placeholder.open_sockets.items()
@@ -626,6 +628,14 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
         raise NotFound(
             "socket", name, remedy=f"open sockets of network {placeholder.network}: {open_names}"
         )
+
+    # `plan` has checked only the entries that plugs name.
+    embedded = EmbeddedNetwork(structs.replace(placeholder, open_sockets=aliases), copies)
+    wait_all = wait_all_sockets(spec.processors)
+    for crossing in embedded.crossings(placeholder.wiring, candidates, wait_all):
+        if crossing.origin == candidates[0]:
+            raise Refused(crossing.message, remedy=crossing.remedy)
+
     return candidates[0], tuple(sockets.exit_sockets(candidates[0]))
 
 
@@ -639,12 +649,13 @@ def exits(spec: NetworkSpec, socket: SocketReference) -> tuple[str, ...] | None:
     )
     if copy is None or copy.original is None:
         return None
-    sockets = _copied_sockets(spec, copy.original.user)
+    copies = _copies(spec, copy.original.user, copy.original.network)
+    sockets = OpenSockets(copies.processors, copies.plugs)
     return tuple(sockets.exit_sockets(socket)) if socket in sockets.entries else None
 
 
-def _copied_sockets(spec: NetworkSpec, placeholder: str) -> OpenSockets:
-    """Return the open sockets of the copies that work for the processor `placeholder`."""
+def _copies(spec: NetworkSpec, placeholder: str, network: str) -> NetworkSpec:
+    """Return the copy of `network` that works for the processor `placeholder`."""
     copies = [
         processor
         for processor in spec.processors
@@ -656,4 +667,4 @@ def _copied_sockets(spec: NetworkSpec, placeholder: str) -> OpenSockets:
         for plug in spec.plugs
         if {processor_of(plug.source), processor_of(plug.target)} <= inside
     ]
-    return OpenSockets(copies, plugs)
+    return NetworkSpec(name=network, processors=tuple(copies), plugs=tuple(plugs))

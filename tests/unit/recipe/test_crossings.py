@@ -2,7 +2,7 @@
 
 import pytest
 
-from flowctl.errors import RecipeError
+from flowctl.errors import RecipeError, Refused
 from flowctl.model.networks.embedding import declared_spec
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.embedding import entry, expand_networks, new_crossings, with_copies
@@ -83,6 +83,30 @@ def test_a_result_leaves_once_where_nothing_crosses(plugs: str, inner: str) -> N
     spec = expand(plugs, inner)
     assert sources(spec, "q.a") == ["sub-p.book"]
     assert declared_spec(spec) == parse(shop(plugs))
+
+
+@pytest.mark.parametrize("plug", ["sub.charge -> q.a", "sub.charge !> q.a"])
+def test_a_send_is_refused_if_its_outcome_would_take_the_plug_of_another_entry(plug) -> None:
+    spec = expand(plug, SHARED)
+
+    with pytest.raises(Refused, match=r"plug from sub\.charge would also receive"):
+        entry(spec, "sub.refund")
+
+    assert entry(spec, "sub.charge") == ("sub-p.charge", ("sub-p.book",))
+    assert entry(spec, "two.refund") == ("two-p.refund", ("two-p.book",))
+
+
+@pytest.mark.parametrize(
+    ("plugs", "inner"),
+    [
+        ("sub.book -> q.a", SHARED),
+        ("sub.charge -> q.a, sub.refund -> q.a", SHARED),
+        ("sub.charge -> q.a", JOINED),
+        ("sub.charge -> q.a", "p.charge -> p.book"),
+    ],
+)
+def test_a_send_enters_where_nothing_crosses(plugs, inner) -> None:
+    assert entry(expand(plugs, inner), "sub.refund")[0] == "sub-p.refund"
 
 
 def test_an_entry_that_only_an_outer_network_uses_counts() -> None:
