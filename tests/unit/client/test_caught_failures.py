@@ -409,3 +409,16 @@ def test_a_refused_retry_after_a_deadline_names_the_deadline(flow: LocalFlow) ->
     with pytest.raises(Refused, match="a deadline or another step has ended its composition"):
         retry_checks.refuse_retry(control, step)
     assert len(flow.failures()) == 2
+
+
+def test_a_missed_deadline_stays_listed_without_the_dead_letter_of_a_step(flow):
+    handle = late_and_failed.send()
+    flow.advance("6m")
+    with pytest.raises(CallFailed, match="deadline"):
+        handle.result()
+    assert len(flow.failures()) == 2
+
+    assert queues.purge(flow._control, "trips.tasks.book.dead", for_good=True)
+
+    [listed] = unhandled_failures.find(flow._control).rows
+    assert (listed.id, listed.failure.type) == (handle.id, "deadline")
