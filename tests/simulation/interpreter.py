@@ -116,6 +116,12 @@ class Interpreter:
         self._stops: dict[tuple[str, Step], list[Stop]] = defaultdict(list)
         """By the socket of a join and its fork."""
         self._collectors: dict[Any, Collector] = {}
+        self._any_gather = {
+            plug: Collector(flow.nodes[plug.target], None, plug)
+            for plug in flow.plugs
+            if plug.gather
+        }
+        """By its plug, the gather for which a value is late although it descends from none."""
         self._debounced: dict[str, list[Call]] = defaultdict(list)
         self._committed: list[Call] = []
         self._failed: list[Call] = []
@@ -509,6 +515,9 @@ class Interpreter:
                 gather.arrived[""].append(message)
             return
 
+        if self._any_gather[plug] in message.late:
+            return
+
         if plug.argument or self._flow.leaving(plug.target):
             self._corners.add("calls follow a malformed value at a gather")
         call = self._call_of(self._flow.nodes[plug.target], {"x": message})
@@ -706,10 +715,22 @@ class Interpreter:
             self._failing_again.append((call, kind))
         self._report(call, kind, "final" if is_final else "failed", inlet)
 
+        # A record has no descent, so its retry is late for each gather around its socket.
+        if not self._has_dead_letter(call):
+            call.late |= self._gathers_around(call.node)
+
         # A retry without a dead letter is a new call, which commits again.
         is_new_call = self._flow.ending == "retry records" and not self._is_awaited(call)
         if is_new_call or not (kind == "expired" or self._has_dead_letter(call)):
             self._committed = [other for other in self._committed if other is not call]
+
+    def _gathers_around(self, node: Node) -> set[Collector]:
+        flow = self._flow
+        return {
+            gather
+            for plug, gather in self._any_gather.items()
+            if any(own.target == node.name for own in flow.reach(flow.leaving(plug.gather), [plug]))
+        }
 
     def _has_dead_letter(self, call: Call) -> bool:
         return not self._flow.leaving(call.node.name, "error") or self._is_awaited(call)

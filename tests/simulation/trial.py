@@ -98,6 +98,8 @@ class Trial:
         """The run of each send."""
         self.accepted: list[tuple[Send, str]] = []
         """Each send that has returned, also a repeat, with the ID of its call."""
+        self.looked_dead: set[str] = set()
+        """The running calls whose worker has lost their message and the database."""
         self.unacknowledged: set[str] = set()
         """The calls without a record that had started when their worker died."""
         self.forgotten_calls: dict[str, Call] = {}
@@ -292,12 +294,14 @@ class Trial:
 
         After a crash, such a duplicate counts as another call; its failure must admit the doubt.
         Only if the worker has died with the message itself, nothing can show the start.
+        A recorded call has no record yet if its worker has lost the message and the database.
         """
         if not self.outages:
             return
 
         nodes = self.flow.nodes
         ran = {a.call for a in observed.attempts if not nodes[a.socket].records_all}
+        ran |= {a.call for a in observed.attempts} & self.looked_dead
         for call in self._control.store.traffic.calls.find(sorted(ran)):
             if not call.failure:
                 continue

@@ -61,11 +61,17 @@ class Crashes:
 
     def note_database_outage(self, seconds: float) -> None:
         _, self._database_resumes_at = self._note_server_outage(seconds)
+        self._note_apparent_deaths()
 
     def note_broker_outage(self, seconds: float) -> None:
         now, _ = self._note_server_outage(seconds)
         for key in self._without_outcome(list(self._starts)):
             self._disconnected_at.setdefault(key, now)
+        self._note_apparent_deaths()
+
+    def _note_apparent_deaths(self) -> None:
+        keys = filter(self._has_looked_dead, self._disconnected_at)
+        self.trial.looked_dead |= {call_id for call_id, _attempt in keys}
 
     def _note_server_outage(self, seconds: float) -> tuple[float, float]:
         self.outages += 1
