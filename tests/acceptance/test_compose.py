@@ -99,6 +99,7 @@ def composition(engine: Podman, tmp_path: Path) -> Iterator[Composition]:
         assert engine.run("ps", "--all", "--quiet") == ""
 
 
+@pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 def test_a_cluster_in_containers(composition: Composition) -> None:
     engine, flowctl = composition.engine, composition.flowctl
     build = ("--podman-build-args=--layers=false --network host", "up", "--detach")
