@@ -367,6 +367,17 @@ def test_a_canary_with_a_part_of_withdrawn_code_does_not_let_a_repeated_job_rele
 
 
 @pytest.mark.slow
+def test_a_canary_with_other_settings_does_not_let_a_repeated_job_release_withdrawn_files(me):
+    withdrawn = withdrawn_commit(me, OLD)
+    repaired = withdrawn | {"p": withdrawn["p"] | {"timeout": "1h"}}
+    running = apply_processors(me, repaired, commit="b" * 40).rollout
+
+    with pytest.raises(Refused, match="withdrawn release"):
+        apply_processors(me, withdrawn, commit="a" * 40)
+    assert [rollout.id for rollout in me.store.rollouts.active("n")] == [running.id]
+
+
+@pytest.mark.slow
 def test_a_second_canary_of_withdrawn_code_proves_nothing_until_its_promotion(me):
     apply_processors(me, withdrawn_commit(me, OLD), "10%", commit="a" * 40)
     without_canary = {"p": python(NEW), "q": python(THIRD)}

@@ -4,7 +4,7 @@ A job that runs twice is no such request, but `--canary` is, and so is a commit 
 files back after another release.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 
 from msgspec.structs import replace
 
@@ -49,7 +49,7 @@ def _withdrawn_with_code(control: Control, planned: Plan) -> Iterator[tuple[Matc
     for match in known_files.with_same_code(control, spec, {*unproven}):
         rollout = match.canary
         # A running canary of other files has proved nothing, and this plan replaces it.
-        if rollout and rollout.is_active and not unproven <= match.same_code:
+        if rollout and rollout.is_active and not _has_same_files(match, unproven):
             continue
 
         # A version with the same code has not tried the tasks that this plan adds to it.
@@ -66,6 +66,11 @@ def _withdrawn_with_code(control: Control, planned: Plan) -> Iterator[tuple[Matc
                 yield match, rollout
         if not unproven:
             return
+
+
+def _has_same_files(match: Match, processors: Set[str]) -> bool:
+    """Return whether a version has the code of these processors, and no other risky settings."""
+    return processors <= match.same_code and not any(canary_changes.risky(match.changes))
 
 
 def _may_differ(control: Control, planned: Plan, match: Match, rollout: Rollout) -> bool:
