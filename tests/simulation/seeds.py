@@ -124,7 +124,7 @@ TESTED = (
         "releases",
         SERIES["releases"],
         (),
-        (*range(8), 37, 81, 119, 88060789, 58413111),
+        (*range(8), 37, 81, 119, 88060789, 58413111, 62188031),
         _operations_took_place,
     ),
     Seeds("events", SERIES["events"], (), range(16), _operations_took_place),
@@ -255,7 +255,11 @@ TESTED = (
         (10958624, 16541042, 64198573, 95412608, 95412697, 82957661, 82957955),
     ),
     Seeds(
-        "repaired-outages", SERIES["outages"], (), (3, 44, 81759447, 8083000), _servers_were_down
+        "repaired-outages",
+        SERIES["outages"],
+        (),
+        (3, 44, 81759447, 8083000, 45501719),
+        _servers_were_down,
     ),
     Seeds("repaired-long-calls", SERIES["long-calls"], (), (27, 58629442, 5529396)),
     Seeds("repaired-requests", SERIES["requests"], (), (71230035, 71230045)),
