@@ -5,6 +5,7 @@ to the start of each: a full partition, the rate of the partition, or a processo
 """
 
 from collections.abc import Iterable, Iterator
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
@@ -56,13 +57,13 @@ class LimitLaws:
         return False
 
     def at_rest(self, observed: Observed) -> Iterator[Violation]:
+        # An attempt whose outcome was lost in a crash has kept its place until then.
+        attempts = sorted([*observed.attempts, *self._trial.ledger.lost()], key=attrgetter("start"))
         for node in self._nodes:
             own = [attempt for attempt in observed.attempts if attempt.socket == node.name]
             for (call, _), since in self._held_since.items():
                 if attempt := next((a for a in own if a.call == call and a.start >= since), None):
-                    allowed = self._first_gap(
-                        since, self._reasons(node, attempt, observed.attempts)
-                    )
+                    allowed = self._first_gap(since, self._reasons(node, attempt, attempts))
                     if (seconds := attempt.start - allowed) > self._slack:
                         detail = f"{node.name} <- {attempt.input}, for {seconds:.0f} s"
                         yield Violation("limit holds back a call that it allows", detail)
