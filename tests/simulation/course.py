@@ -185,6 +185,7 @@ class _Course:
             flow,
             Counter((a.socket, a.input) for a in observed.attempts),
             {(a.socket, a.input) for a in self.trial.ledger.lost()},
+            is_real_time=self.trial.is_real_time,
         )
         try:
             if self._was_interrupted:

@@ -94,7 +94,8 @@ class Expected:
 class Interpreter:
     """Runs one flow. `started` has the calls that did not expire, as socket and input; None if none expired.
 
-    `interrupted` has the calls whose outcome was lost in a crash.
+    `interrupted` has the calls whose outcome was lost in a crash. With `is_real_time`, any step may take
+    longer than the wait of a debounce.
     """
 
     def __init__(
@@ -103,7 +104,10 @@ class Interpreter:
         started: Counter[tuple[str, str]] | None = None,
         interrupted: Collection[tuple[str, str]] = (),
         most_calls: float = inf,
+        *,
+        is_real_time: bool = False,
     ) -> None:
+        self._is_real_time = is_real_time
         self._most_calls = most_calls
         self._interrupted = interrupted
         self._flow = flow
@@ -409,7 +413,7 @@ class Interpreter:
 
     def _arrive_together(self, node: Node) -> bool:
         """Return whether nothing else in the flow takes as long as the wait of a debounce."""
-        return not self._is_repaired and not any(
+        return not (self._is_repaired or self._is_real_time) and not any(
             "debounce" in other.keys or "timeout" in other.join or other.cancels == "waiting"
             for other in self._flow.nodes.values()
             if other is not node

@@ -36,7 +36,7 @@ from flowctl.services.waits import joins
 from tests.simulation import programs, values
 from tests.simulation.functions import Attempt, Ledger
 from tests.simulation.graph import HOME, Flow, Send
-from tests.simulation.recipes import Document, Layout
+from tests.simulation.recipes import REAL, Document, Layout
 from tests.simulation.unspecified import Cause, Unspecified
 
 _ALL = 1_000_000
@@ -289,6 +289,11 @@ class Trial:
         self.is_repaired = True
         self._outages_before_repair = len(self.outages)
 
+    @property
+    def is_real_time(self) -> bool:
+        """Whether the flow runs on daemons, which other flows keep busy."""
+        return self.layout.durations is REAL
+
     def refuse_expired_duplicates(self, observed: Observed) -> None:
         """Raise `Unspecified` if a call without a record has run, and its duplicate has expired.
 
@@ -313,7 +318,10 @@ class Trial:
                 )
 
     def refuse_later_expiries(self, observed: Observed) -> None:
-        """Raise `Unspecified` if messages have expired after the retry, behind a dead worker or a rate."""
+        """Raise `Unspecified` if messages have expired after the retry, behind a dead worker or a rate.
+
+        In real time, the calls of the other flows can delay a message for as long.
+        """
         had_outage = self.flow.cluster and len(self.outages) > self._outages_before_repair
         # A worker takes no messages while its outputs wait for room in such a queue.
         has_slow_queue = self.flow.cluster and any(
@@ -323,9 +331,12 @@ class Trial:
         for socket, kind in observed.failures:
             keys = self.flow.nodes[socket].keys
             has_rate = "rate" in keys or "rate" in keys.get("limit", {})
-            if kind == "expired" and (had_outage or has_rate or has_slow_queue):
+            if kind == "expired" and (
+                had_outage or has_rate or has_slow_queue or self.is_real_time
+            ):
                 raise Unspecified(
-                    "a crash or a rate has let a message expire after the retry", Cause.CLOCK
+                    "a crash, a rate or other flows have let a message expire after the retry",
+                    Cause.CLOCK,
                 )
 
     def repair_and_retry(self) -> None:
