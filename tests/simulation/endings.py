@@ -113,10 +113,8 @@ class Endings:
     def retry_records(self) -> Iterator[Violation]:
         """Delete the dead letters first, unless only these have the places in gathers and joins."""
         control = self._control
-        flow = self._trial.flow
-        has_collectors = any(plug.gather or plug.argument for plug in flow.plugs)
         before = {call.id for call in self._trial.retriable()}
-        if flow.records_all and not has_collectors:
+        if self._trial.flow.loses_dead_letters:
             for queue in dead_letters(control):
                 queues.purge(control, queue, for_good=True)
         retriable = self._trial.retriable()

@@ -307,6 +307,12 @@ class Flow:
         return all(node.records_all for node in self.nodes.values())
 
     @property
+    def loses_dead_letters(self) -> bool:
+        """Whether the user deletes them before the retry; only they have places in gathers and joins."""
+        has_collectors = any(plug.gather or plug.argument for plug in self.plugs)
+        return self.ending == "retry records" and self.records_all and not has_collectors
+
+    @property
     def scheduled(self) -> Node | None:
         """The socket with a schedule."""
         return next((n for n in self.nodes.values() if "overlap" in n.keys), None)

@@ -724,7 +724,7 @@ class Interpreter:
             call.late |= self._gathers_around(call.node)
 
         # A retry without a dead letter is a new call, which commits again.
-        is_new_call = self._flow.ending == "retry records" and not self._is_awaited(call)
+        is_new_call = self._flow.loses_dead_letters
         if is_new_call or not (kind == "expired" or self._has_dead_letter(call)):
             self._committed = [other for other in self._committed if other is not call]
 
