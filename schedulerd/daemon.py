@@ -37,10 +37,10 @@ from schedulerd.features import Features, Watch
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.fleet.planner import Planner, PlannerRun
 from schedulerd.policy import Policy
-from schedulerd.queues import former_queues, outbox
+from schedulerd.queues import former_queues
 from schedulerd.queues.approvals import DecidedCalls
 from schedulerd.queues.former_queues import DrainWatch
-from schedulerd.queues.outbox import LeasedCalls
+from schedulerd.queues.outbox import LeasedCalls, Sweeps
 from schedulerd.queues.queue_requests import QueueRequests
 from schedulerd.queues.queues import QueueSync
 from schedulerd.queues.unrun_calls import UnrunCalls
@@ -101,6 +101,7 @@ class LeaderTasks:
         self.queues = QueueSync(control, self.flow_cache, policy.queues_every, snapshots.quiet)
 
         self.claims = LeasedCalls(control)
+        self.sweeps = Sweeps(control, self.flow_cache)
         self.timers = Dispatcher(control)
         self.decided_calls = DecidedCalls(control, self.flow_cache)
         self.cancelled_timers = CancelledTimers(control)
@@ -477,7 +478,7 @@ class Daemon:
         self._act("claims", lambda leader: leader.claims.reissue(now))
 
         def sweep(leader: LeaderTasks) -> float:
-            outbox.sweep(self._control, leader.flow_cache, now, self._policy.sweep_after)
+            leader.sweeps.run(now, self._policy.sweep_after)
             is_steady = self._control.clock.monotonic() - self._changed_at >= SETTLES_IN
             return scaled(BACKSTOP if is_steady else 2.0)
 

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 import msgspec
 
 from flowctl.base.daemons.time_scale import scaled
-from flowctl.errors import PublishFailed
+from flowctl.errors import PublishFailed, StateUnavailable
 from flowctl.model.addresses import is_parked, network_of, unroutable_queue
 from flowctl.model.calls.call_events import ORPHANED
 from flowctl.model.calls.calls import Event
@@ -29,7 +29,7 @@ PUBLISH_TIMEOUT = 10.0
 SLOW_WORKER_AGE = 60.0
 """Seconds after which the messages of a living worker are published, too."""
 RESEND_AFTER = 20.0
-"""Seconds in which a living worker would have renewed a claim that looks expired."""
+"""Seconds in which a living worker would have renewed its claims, and recorded its steps."""
 
 
 def publish(control: Control, messages: Sequence[Outgoing]) -> dict[str, str]:
@@ -46,11 +46,41 @@ def publish(control: Control, messages: Sequence[Outgoing]) -> dict[str, str]:
     return refused
 
 
-def sweep(control: Control, flow_cache: FlowCache, now: datetime, age: float) -> int:
+class Sweeps:
+    """The sweeps of one term.
+
+    Messages also age during an outage of the database, which keeps a worker from recording the
+    steps that it has run. So living workers first get time to do that.
+    """
+
+    def __init__(self, control: Control, flow_cache: FlowCache) -> None:
+        self._control = control
+        self._flow_cache = flow_cache
+        self._connected_since = control.clock.monotonic()
+
+    def run(self, now: datetime, age: float) -> int:
+        """Do what `sweep` does."""
+        clock = self._control.clock
+        is_early = clock.monotonic() - self._connected_since < scaled(RESEND_AFTER)
+        try:
+            return sweep(self._control, self._flow_cache, now, age, spares_workers=is_early)
+        except StateUnavailable:
+            self._connected_since = clock.monotonic()
+            raise
+
+
+def sweep(
+    control: Control,
+    flow_cache: FlowCache,
+    now: datetime,
+    age: float,
+    *,
+    spares_workers: bool = False,
+) -> int:
     """Publish what has been in the outbox for more than `age` seconds; return the number.
 
     The messages of a living worker wait longer. It is probably only slow, and its own copy is not
-    flagged as a repeat, so the call could run twice.
+    flagged as a repeat, so the call could run twice. With `spares_workers`, they stay at any age.
 
     Raises:
         PublishFailed: the broker refused some messages, which stay in the outbox.
@@ -58,7 +88,7 @@ def sweep(control: Control, flow_cache: FlowCache, now: datetime, age: float) ->
     _tidy_held_calls(control)
     sweeper = _Sweeper(control, flow_cache)
     sweeper.publish(now - timedelta(seconds=age), waits_for_workers=True)
-    if sweeper.has_waited:
+    if sweeper.has_waited and not spares_workers:
         longest = max(age, scaled(SLOW_WORKER_AGE))
         sweeper.publish(now - timedelta(seconds=longest), waits_for_workers=False)
     if sweeper.refused:

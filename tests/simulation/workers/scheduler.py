@@ -47,6 +47,7 @@ class SchedulerProcess(Process):
         self._decided = DecidedCalls(control, self._flows)
         self._unrun = unrun_calls.UnrunCalls(control, self._flows)
         self._claims = outbox.LeasedCalls(control)
+        self._sweeps = outbox.Sweeps(control, self._flows)
         self._cron = Cron(control, self._flows, _NO_TERM)
         self._requests = RequestPasses(control, settling=0.0)
         tasks = (
@@ -106,7 +107,7 @@ class SchedulerProcess(Process):
         now = self._control.clock.now()
         if self._has_row("outbox WHERE created_at < ?", micros(now - timedelta(seconds=_AGE))):
             with suppress(PublishFailed):  # a full queue; the messages stay in the outbox
-                outbox.sweep(self._control, self._flows, now, _AGE)
+                self._sweeps.run(now, _AGE)
         return _OUTBOX_INTERVAL
 
     def _follow_leases(self) -> float:

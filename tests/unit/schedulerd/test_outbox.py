@@ -11,7 +11,7 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.queues import queues
 from schedulerd.queues import outbox
-from schedulerd.queues.outbox import RESEND_AFTER, LeasedCalls, sweep
+from schedulerd.queues.outbox import RESEND_AFTER, LeasedCalls, Sweeps, sweep
 from tests.support import stores
 
 QUEUE = "shop.parse.rows"
@@ -80,6 +80,23 @@ def test_a_slow_worker_keeps_its_messages_for_a_minute(control, clock, forget, d
     assert unsent_ids(control, clock) == ["slow"]
     clock.pass_(outbox.SLOW_WORKER_AGE)
     assert sweep(control, FlowCache(control), clock.now(), 5) == 1
+
+
+def test_a_new_leader_gives_a_worker_time_for_messages_that_aged_in_an_outage(
+    control, clock, forget, declare
+):
+    declare(parse={})
+    control.broker.declare([QueueSpec(name=QUEUE)])
+    commit_as_worker(control, outgoing("slow"))
+    forget(outgoing("left"))
+    clock.pass_(2 * outbox.SLOW_WORKER_AGE)
+    sweeps = Sweeps(control, FlowCache(control))
+
+    assert sweeps.run(clock.now(), 5) == 1
+    assert unsent_ids(control, clock) == ["slow"]
+
+    clock.pass_(RESEND_AFTER)
+    assert sweeps.run(clock.now(), 5) == 1
 
 
 def test_the_messages_of_a_replaced_worker_are_sent_soon(control, clock, declare):
