@@ -15,7 +15,7 @@ from flowctl.model.addresses import (
     socket_queue,
 )
 from flowctl.model.calls.canvas import COMPLETE, START
-from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
+from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec, ProcessorSpec
 from flowctl.model.networks.limits import QueueLimits
 from flowctl.model.networks.naming import leaves_network, links_networks, plug_name, resolve_target
 from flowctl.recipe.load.schedules import check_timezone
@@ -188,8 +188,12 @@ def _check_gathers(
     spec: NetworkSpec, placed: Placed, sockets: Mapping[str, None], notes: Notes
 ) -> None:
     feeding = defaultdict[str, set[str]](set)
+    descending = defaultdict[str, set[str]](set)
     for plug in (*(plug for _, plug in placed), *completions(spec.processors)):
         feeding[plug.target].add(plug.source)
+        if plug.kind is not PlugKind.REQUEST and not links_networks(plug):
+            descending[plug.target].add(plug.source)
+
     for path, plug in placed:
         if not plug.gather:
             continue
@@ -198,6 +202,13 @@ def _check_gathers(
         elif plug.gather not in reach(plug.source, feeding):
             message = f"nothing flows from {plug.gather} to {plug.source}"
             notes.add(f"{path}.gather", message, "gather names a socket upstream of `from`")
+        elif plug.gather not in reach(plug.source, descending):
+            message = (
+                f"nothing flows from {plug.gather} to {plug.source} except through another "
+                "network or the request of an approval, so the list would always be empty"
+            )
+            remedy = "use that network as a processor, or gather the results of the approval"
+            notes.add(f"{path}.gather", message, remedy)
 
 
 def reach(start: str, edges: Mapping[str, Iterable[str]]) -> set[str]:

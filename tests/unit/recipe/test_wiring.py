@@ -2,6 +2,7 @@
 
 from flowctl.model.networks.flow import (
     NetworkSpec,
+    PlugKind,
     PlugSpec,
     ProcessorSpec,
     SocketSpec,
@@ -70,6 +71,20 @@ def test_gather_names_a_socket_upstream() -> None:
     assert complaints(network(*chain, edge("cd", gather="c.x"))) == []
     (found,) = complaints(network(*chain, edge("cd", gather="d.x")))
     assert "nothing flows from d.x to c.x" in found
+
+
+def test_a_gather_is_refused_if_its_values_lose_their_descent_on_the_way():
+    through_network = (
+        PlugSpec(source="a.x", target="far/p.x"),
+        PlugSpec(source="far/p.x", target="c.x"),
+    )
+    through_request = (edge("ac", kind=PlugKind.REQUEST),)
+    gather = edge("cd", gather="a.x")
+
+    for way in (through_network, through_request):
+        assert "would always be empty" in str(complaints(network(*way, gather)))
+        beside = network(*way, edge("ab"), edge("bc"), gather)
+        assert "would always be empty" not in str(complaints(beside))
 
 
 def test_two_plugs_whose_derived_names_are_the_same_must_be_named() -> None:
