@@ -73,6 +73,13 @@ def beside_rejections(flow: Flow) -> set[str]:
     return found
 
 
+def behind_failing_commits(flow: Flow, names: Iterable[str]) -> set[str]:
+    """Return the sockets that run a further time if calls of these sockets send, and then fail."""
+    nodes = (flow.nodes[name] for name in names)
+    failing = [node.name for node in nodes if node.commits and "broken" in node.failures]
+    return behind(flow, (plug.target for name in failing for plug in flow.leaving(name, "send")))
+
+
 def _adapts(flow: Flow, node: Node) -> bool:
     """Return whether a socket runs because of a loss, or without a lost value."""
     for plug in flow.entering(node.name):

@@ -181,8 +181,9 @@ class ScopeLaws:
         affected = self._affected(lost, attempts)
         if self._trial.is_repaired and any("broken" in n.failures for n in flow.nodes.values()):
             # These steps first run after the repair, so a rejection can overtake and cancel them.
-            postponed = self._affected(purged, attempts) & influence.beside_rejections(flow)
-            affected |= influence.behind(flow, postponed)
+            postponed = self._affected(purged, attempts)
+            affected |= influence.behind(flow, postponed & influence.beside_rejections(flow))
+            affected |= influence.behind_failing_commits(flow, postponed)
         found = Counter((a.socket, a.input) for a in attempts if a.succeeded)
         missing = expected.ledger - found
         extra = found - expected.ledger - expected.possible

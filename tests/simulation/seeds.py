@@ -185,7 +185,7 @@ TESTED = (
         "repaired-disturbances",
         SERIES["disturbances"],
         (111, 139, 1386),
-        (695, 2549, 2892, 4524, 8996, 200173, 88060845),
+        (695, 2549, 2892, 4524, 8996, 200173, 88060845, 68287963),
     ),
     Seeds(
         "repaired-guards",
