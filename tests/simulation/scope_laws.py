@@ -103,6 +103,7 @@ class ScopeLaws:
             a
             for a in observed.attempts
             if a.run == target.run and called_at(a, all_attempts) > cancellation.returned_at
+            if not self._was_in_sent_batch(a, cancellation.returned_at)
         )
         if late := [a for a in later if self._is_within(a.socket, a.call, target)]:
             yield Violation(law, f"{late[0].socket} within {target.socket or 'its run'}")
@@ -112,6 +113,13 @@ class ScopeLaws:
                 yield Violation(
                     law, f"{socket} within {target.socket or 'its run'} awaits a decision"
                 )
+
+    def _was_in_sent_batch(self, attempt: Attempt, moment: float) -> bool:
+        """Return whether the batch of a call was on its way to an executor; it runs for the others."""
+        records = (
+            self._control.store.traffic.calls.find([attempt.call]) if attempt.batch > 1 else []
+        )
+        return any(call.started_at and call.started_at.timestamp() <= moment for call in records)
 
     def _has_composed(self, target: Target, moment: float) -> bool:
         """Return whether a call has begun its composition; before, it may be refused as a value in a join."""
