@@ -43,6 +43,17 @@ def test_a_worker_that_ends_releases_all_its_leases_and_no_other(store: Store) -
     assert lease.holder == "s1"
 
 
+def test_a_worker_that_starts_after_an_outage_leaves_the_expired_leases_of_others(store):
+    owners = store.traffic.owners
+    owners.lease("living", [A], -3600)
+    owners.lease("gone", [B], -2 * 86400)
+
+    owners.release_all("new")
+
+    assert owners.renew("living", LONG) == 1
+    assert owners.renew("gone", LONG) == 0
+
+
 def test_outbox_entries_of_a_leased_call_are_left_to_its_worker(store: Store) -> None:
     calls = store.traffic.owners
     store.traffic.recorder.commit([finished_commit(id_, outgoing(f"{id_}1")) for id_ in (A, B)])

@@ -273,7 +273,7 @@ TESTED = (
         "repaired-outages",
         SERIES["outages"],
         (),
-        (3, 44, 81759447, 8083000, 45501719, 88038879, 88038908),
+        (3, 44, 81759447, 8083000, 45501719, 88038879, 88038908, 85180141),
         _servers_were_down,
     ),
     Seeds("repaired-long-calls", SERIES["long-calls"], (), (27, 58629442, 5529396, 50362387)),

@@ -42,6 +42,11 @@ _IS_UNCLAIMED = CallOwnerRow.queue == ""
 _IS_RUNNING = (CallRow.status == CallStatus.RUNNING) & SQL(IS_UNFINISHED)
 _LEASED_WITHIN = timedelta(seconds=10)
 """Time after its start within which a running call is leased."""
+_EXPIRED_KEPT = timedelta(days=1)
+"""After an outage of the database, an expired lease may belong to a living worker.
+
+Its peers wait for it to be renewed, but take the calls of a deleted lease at once.
+"""
 
 
 class CallOwners(Repository):
@@ -87,8 +92,8 @@ class CallOwners(Repository):
 
     @idempotent_writing
     def release_all(self, worker: str) -> None:
-        """End all leases of a worker, and delete the expired ones of others."""
-        is_over = CallOwnerRow.expires_at < server_time(self.database)
+        """End all leases of a worker, and delete those of others that expired long ago."""
+        is_over = CallOwnerRow.expires_at < server_time(self.database) - _EXPIRED_KEPT
         delete(self.database, CallOwnerRow, _IS_UNCLAIMED, is_over)
         _release_all(self.database, worker)
 
