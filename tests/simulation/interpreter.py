@@ -370,7 +370,9 @@ class Interpreter:
                     self._gather(plug, call)
             if call.pairs is None and self._joins_forked_by(node):
                 counts = Counter(values.choose(node.routes, value) for value in outputs)
-                call.pairs = [] if node.is_stream or min(counts["a"], counts["b"]) > 1 else None
+                is_unstreamed = self._is_repaired and self._flow.ending == "unstream"
+                streams = node.is_stream and not is_unstreamed
+                call.pairs = [] if streams or min(counts["a"], counts["b"]) > 1 else None
             end = len(outputs) if succeeds else min(node.fails_after, len(outputs))
             for index in range(call.passed, end):
                 self._send(call, "result", outputs[index], index)

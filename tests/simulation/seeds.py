@@ -175,7 +175,9 @@ TESTED = (
         (),
         (1550, 2471, 2939, 3127, 3512, 4403, 4972, 48045439, 85721351),
     ),
-    Seeds("repaired-corners", SERIES["corners"], (), (85721411, 51058341, 8083073, 68287892)),
+    Seeds(
+        "repaired-corners", SERIES["corners"], (), (85721411, 51058341, 8083073, 68287892, 85180175)
+    ),
     Seeds("inner-failures", SERIES["choices"], (), (76596281,)),
     Seeds("returned-leases", SERIES["guards"], (), (5676228,)),
     Seeds("removed-gathers", SERIES["histories"], (), (9652007,)),
