@@ -7,6 +7,7 @@ returns claimed calls to their queues when their leases have expired.
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
+from math import inf
 
 import msgspec
 
@@ -56,16 +57,18 @@ class Sweeps:
     def __init__(self, control: Control, flow_cache: FlowCache) -> None:
         self._control = control
         self._flow_cache = flow_cache
-        self._connected_since = control.clock.monotonic()
+        self._connected_since = inf
 
     def run(self, now: datetime, age: float) -> int:
         """Do what `sweep` does."""
-        clock = self._control.clock
-        is_early = clock.monotonic() - self._connected_since < scaled(RESEND_AFTER)
+        moment = self._control.clock.monotonic()
+        self._connected_since = min(self._connected_since, moment)
+        is_early = moment - self._connected_since < scaled(RESEND_AFTER)
+
         try:
             return sweep(self._control, self._flow_cache, now, age, spares_workers=is_early)
         except StateUnavailable:
-            self._connected_since = clock.monotonic()
+            self._connected_since = inf
             raise
 
 
