@@ -149,9 +149,6 @@ class Disturbances:
         ended = {m.id for m in messages if m.id in records and records[m.id].covers(m.attempt)}
         joined = self._control.store.traffic.waits.joins_of([item.id for item in messages])
         ended |= {call_id for call_id, _, _ in joined}
-        if self._trial.outages:  # a worker may have lost the message of a call that continues
-            started = {(attempt.call, attempt.number) for attempt in self._trial.ledger.read()}
-            ended |= {m.id for m in messages if (m.id, m.attempt) in started}
         return [
             Target(m.run_id, socket, m.id, m.again or m.id in ended, m.content_type == ABSENT)
             for m in messages

@@ -671,7 +671,7 @@ class Interpreter:
             self._expected.may_wait.add(node.name)
             if any(p.gather or p.argument for p in self._flow.reach(self._flow.leaving(node.name))):
                 self._corners.add("a join of the latest values leads to a gather or join")
-                if len({_origin(message) for message in join.messages()}) > 1:
+                if len({self._origin(node, message) for message in join.messages()}) > 1:
                     raise Unspecified("which value a join of the latest continues", Cause.ARRIVAL)
         if max(counts) == 1:
             self._admit(self._call_of(node, {name: arrived[name][0] for name in required}))
@@ -688,6 +688,15 @@ class Interpreter:
                 self._expected.may_wait.add(node.name)
         del self._collectors[next(key for key, item in self._collectors.items() if item is join)]
         join.state = "ended"
+
+    def _origin(self, node: Node, message: Message) -> tuple[object, ...]:
+        """Return the run of a value at a join, its positions, and its forks for later joins."""
+        flow, descent = self._flow, message.descent
+        later = sorted(
+            {plug.target for plug in flow.reach(flow.leaving(node.name)) if plug.argument}
+        )
+        forks = (self._plain_forks.find(flow.nodes[name], descent) for name in later)
+        return message.run, *(step for step in descent if step.index not in (None, FAILED)), *forks
 
     def _end_wait(self, join: Collector) -> None:
         """End the values of a join by its timeout, or as a person cancels them."""
@@ -892,11 +901,6 @@ class Interpreter:
             way=min(message.way for message in ordered),
             late=frozenset.intersection(*(message.late for message in ordered)),
         )
-
-
-def _origin(message: Message) -> tuple[object, ...]:
-    """Return the run of a value, and its positions."""
-    return message.run, *(step for step in message.descent if step.index not in (None, FAILED))
 
 
 def _is_invalid(node: Node, arguments: Arguments) -> bool:

@@ -176,7 +176,10 @@ TESTED = (
         (1550, 2471, 2939, 3127, 3512, 4403, 4972, 48045439, 85721351),
     ),
     Seeds(
-        "repaired-corners", SERIES["corners"], (), (85721411, 51058341, 8083073, 68287892, 85180175)
+        "repaired-corners",
+        SERIES["corners"],
+        (),
+        (85721411, 51058341, 8083073, 68287892, 85180175),
     ),
     Seeds("inner-failures", SERIES["choices"], (), (76596281,)),
     Seeds("returned-leases", SERIES["guards"], (), (5676228,)),
@@ -275,7 +278,7 @@ TESTED = (
         "repaired-outages",
         SERIES["outages"],
         (),
-        (3, 44, 81759447, 8083000, 45501719, 88038879, 88038908, 85180141, 15125391),
+        (3, 44, 81759447, 8083000, 45501719, 88038879, 88038908, 85180141, 15125391, 15125419),
         _servers_were_down,
     ),
     Seeds("repaired-long-calls", SERIES["long-calls"], (), (27, 58629442, 5529396, 50362387)),
