@@ -101,7 +101,7 @@ class Trial:
         self.looked_dead: set[str] = set()
         """The running calls whose worker has lost their message and the database."""
         self.unacknowledged: set[str] = set()
-        """The calls without a record that had started when their worker died."""
+        """The calls without a record that had started when their worker died or lost the broker."""
         self.forgotten_calls: dict[str, Call] = {}
         """The ended calls as they were before retention could delete them."""
         self.sent_at: list[float] = []
@@ -298,7 +298,7 @@ class Trial:
         """Raise `Unspecified` if a call without a record has run, and its duplicate has expired.
 
         After a crash, such a duplicate counts as another call; its failure must admit the doubt.
-        Only if the worker has died with the message itself, nothing can show the start.
+        Only if the message itself has returned and expired in its queue, nothing can show the start.
         A recorded call has no record yet if its worker has lost the message and the database.
         """
         if not self.outages:

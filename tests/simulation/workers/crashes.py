@@ -67,6 +67,8 @@ class Crashes:
         now, _ = self._note_server_outage(seconds)
         for key in self._without_outcome(list(self._starts)):
             self._disconnected_at.setdefault(key, now)
+            if not _is_recorded(self._starts[key].call):
+                self.trial.unacknowledged.add(key[0])
         self._note_apparent_deaths()
 
     def _note_apparent_deaths(self) -> None:
