@@ -69,6 +69,7 @@ class ScopeLaws:
         """Return the undisturbed state of a run; None if it is unspecified."""
         with suppress(Unspecified):
             if not self._trial.is_repaired:
+                self._trial.refuse_expired_duplicates(observed)
                 interpreter = Interpreter(
                     self._flow,
                     Counter((a.socket, a.input) for a in attempts),

@@ -106,8 +106,10 @@ class Stream:
         self.contents: dict[str, str] = {}
         """The checksums of those that are stored."""
 
+        self.passed_before: Passed | None = None
+        """What earlier attempts have passed on, once that is read."""
         self.progress: Progress | None = None
-        """None until it is read what earlier attempts have passed on."""
+        """None until the first commit."""
         self.sent = 0
         """The number of messages for the first `counted` values."""
         self.counted = 0

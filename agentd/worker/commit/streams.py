@@ -24,7 +24,7 @@ from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Answer, Call, Event
-from flowctl.model.calls.commits import Yielded
+from flowctl.model.calls.commits import Passed, Yielded
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import DIVERGED, Failure, Message, Outgoing
 from flowctl.model.calls.tickets import at_stream_end
@@ -129,7 +129,7 @@ def commit_values(
     taken = list(_take(calls, assignment, control.clock.now()))
 
     new = [part.call for part in taken if part.stream.progress is None]
-    passed = streams.passed([call.message.id for call in new]) if new else {}
+    passed = _passed_before(control, [part for part in taken if part.stream.progress is None])
     left = {call_id: earlier.count for call_id, earlier in passed.items()}
 
     # A worker that died may not have published them, and the scheduler leaves running calls alone.
@@ -157,6 +157,23 @@ def commit_values(
 
         done.streams.append(StreamOutputs(call, [*repeats, *step.yielded.outgoing], credit))
     return done
+
+
+def _passed_before(control: Control, first: Sequence[_Taken]) -> dict[CallId, Passed]:
+    """Return what earlier attempts of these streams have passed on.
+
+    It is read once. After a commit whose answer was lost, the values of this attempt would count
+    as passed on, and nobody would publish them.
+    """
+    unread = [part.call.message.id for part in first if part.stream.passed_before is None]
+    read = control.store.traffic.streams.passed(unread) if unread else {}
+
+    passed = {}
+    for call, stream, _, _ in first:
+        if stream.passed_before is None:
+            stream.passed_before = read[call.message.id]
+        passed[call.message.id] = stream.passed_before
+    return passed
 
 
 def _take(calls: Sequence[ActiveCall], assignment: Assignment, now: datetime) -> Iterator[_Taken]:
