@@ -134,6 +134,19 @@ def test_a_repeated_commit_does_not_set_a_fired_timer_again(store: Store) -> Non
     assert store.timers.seconds_left() is None
 
 
+def test_a_repeated_commit_does_not_report_a_retry_again(store):
+    again = stores.outgoing("c1", delay=60.0, attempt=2)
+    retry = stores.finished_commit("c1", again, result=None, status=CallStatus.RETRYING)
+    events = "SELECT count(*) FROM event"
+
+    store.traffic.recorder.commit([retry])
+    [(before,)] = store._database.execute(events)
+    store.traffic.recorder.commit([retry])
+
+    assert before > 0
+    assert list(store._database.execute(events)) == [(before,)]
+
+
 @pytest.mark.slow
 def test_messages_for_a_full_queue_stay_visible_and_hold_up_no_others(control: Control) -> None:
     control.broker.declare([QueueSpec(name="n.full", max_length=1), QueueSpec(name="n.free")])

@@ -327,16 +327,14 @@ def _write_outcomes(
         else:
             untracked.append(outcome)
 
-    with_delays = {
-        id_ for id_, outcome in tracked.items() for message in outcome.outgoing if message.delay
-    }
     # If this batch is repeated, its timers may have fired meanwhile.
-    timers_stored = _recorded_earlier(database, tracked, with_delays)
+    timers_stored = _recorded_earlier(database, tracked, _with_delays(tracked))
 
     rows = _call_rows(database, tracked)
     on_conflict = KEEP_ROW if are_sent_canvases(batch) else OUTCOME
     # Sorted, so that transactions lock the rows in the same order.
     written = upsert(database, "call", WITH_INPUT, sorted(rows.values(), key=_id), on_conflict)
+    written -= timers_stored  # the row of a retry is not final, so a repeated batch writes it again
 
     new = winners = list(tracked.values())
     if len(written) < len(tracked):
@@ -368,6 +366,12 @@ def _write_outcomes(
     _delete_dependents(database, winners, untracked)
     closed = _close_untracked(database, untracked) if untracked else []
     return new, set(tracked), closed
+
+
+def _with_delays(outcomes: Mapping[CallId, Finished]) -> set[CallId]:
+    return {
+        id_ for id_, outcome in outcomes.items() for message in outcome.outgoing if message.delay
+    }
 
 
 def _call_rows(database: Database, outcomes: Mapping[CallId, Finished]) -> dict[CallId, Row]:
