@@ -49,6 +49,7 @@ class Way(Struct, frozen=True):
     source: str
     target: str
     queue: QueueName = NO_QUEUE
+    is_of_errors: bool = False
 
 
 class Collectors(Struct, frozen=True):
@@ -138,7 +139,7 @@ class Collectors(Struct, frozen=True):
                     for collector in self.by_name.values()
                     if collector.generator == source
                 ]
-                joins = self.forked_joins([way.queue for way in ways])
+                joins = self._joins_forked_by(socket, ways)
                 started |= {
                     collector.name for collector in gathers + joins + self.joins_of_lists(gathers)
                 }
@@ -149,6 +150,16 @@ class Collectors(Struct, frozen=True):
             for collector in reversed(enclosing)
             if collector.name in self.reach(queue) and collector.queue != queue
         ]
+
+    def _joins_forked_by(self, socket: str, ways: Sequence[Way]) -> list[Collector]:
+        """Return the joins that fork at the source of these ways, if its outputs reach a socket.
+
+        A call that fails is no fork: the values behind its error plugs are joined by their run.
+        """
+        of_outputs = [way for way in ways if not way.is_of_errors]
+        if not any(socket in _below(self.ways, way.target) for way in of_outputs):
+            return []
+        return self.forked_joins([way.queue for way in of_outputs])
 
 
 NO_COLLECTORS = Collectors()
@@ -222,7 +233,7 @@ _End = tuple[Collector, list[tuple[Plug, str]]]
 
 
 def _way(plug: Plug) -> Way:
-    return Way(plug.spec.source, plug.spec.target, plug.queue)
+    return Way(plug.spec.source, plug.spec.target, plug.queue, plug.spec.kind is PlugKind.ERROR)
 
 
 def _gathers(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]]) -> list[_End]:
