@@ -7,6 +7,7 @@ times, and the polls are late. It stops for the end of a call, a restart, and ea
 from collections.abc import Callable, Collection
 from math import inf
 
+from agentd.worker.commit.duplicates import LATER
 from flowctl.model.calls.waits import FOR_A_TURN, Wait
 from flowctl.services.control import Control
 from flowctl.services.waits import waits
@@ -72,6 +73,22 @@ class IdleTime:
         if self._clock.seconds >= due:
             self._threads.moved_at = self._clock.seconds
         return True
+
+    def skip_polls_of_duplicates(self) -> bool:
+        """Skip to the end of a long wait if a duplicate polls for a sender; return whether it does.
+
+        The sender of a full queue keeps its lease, so its duplicate returns each second, for hours.
+        """
+        query = """SELECT 1 FROM timer JOIN call_owner ON call_id = timer.message_id
+            JOIN outbox ON owner = call_id"""
+        if not connection_of(self._control).execute(query).fetchone():
+            return False
+
+        due = min(self._next_turn(), self._next_listed_time(LATER))
+        is_far = self._clock.seconds + _LONGEST_WAIT < due < inf
+        if is_far:
+            self._skip_to(due)
+        return is_far
 
     def _has_just_closed(self) -> bool:
         """Return whether a part was closed a moment ago; at a deadline, no work moves until workers confirm that."""

@@ -248,6 +248,8 @@ class SteppedRuntime:
         starts = self.crashes.starts
         has_stepped = self._threads.step()
         self._steps = self._steps + 1 if self.crashes.starts == starts else 0
+        if self._steps > due_work.MOST_STEPS / 8 and self._idle.skip_polls_of_duplicates():
+            self._steps = 0
         if self._steps > due_work.MOST_STEPS:
             self._stop()
         return has_stepped
