@@ -53,6 +53,7 @@ class Crashes:
         self._disconnected_at: dict[Key, float] = {}
         """When the worker of each start without an outcome has lost its connection to the broker."""
         self._database_resumes_at = 0.0
+        self._broker_lost_at = -inf
 
     def note_outage(self, seconds: float) -> None:
         self.count += 1
@@ -64,9 +65,12 @@ class Crashes:
         self._note_apparent_deaths()
 
     def note_broker_outage(self, seconds: float) -> None:
-        now, _ = self._note_server_outage(seconds)
-        for key in self._without_outcome(list(self._starts)):
-            self._disconnected_at.setdefault(key, now)
+        self._broker_lost_at, _ = self._note_server_outage(seconds)
+        self._note_lost_messages(self._without_outcome(list(self._starts)))
+
+    def _note_lost_messages(self, keys: Sequence[Key]) -> None:
+        for key in keys:
+            self._disconnected_at.setdefault(key, self._broker_lost_at)
             if not _is_recorded(self._starts[key].call):
                 self.trial.unacknowledged.add(key[0])
         self._note_apparent_deaths()
@@ -95,6 +99,8 @@ class Crashes:
         start = _Start(call, pid, clock.now().timestamp(), trial.is_repaired)
         earlier = self._starts.get(key_of(call.message)) or self._lost_claim(pid, call)
         self._starts[key_of(call.message)] = start
+        if call.received_at.timestamp() <= self._broker_lost_at:  # its worker has yet to notice
+            self._note_lost_messages([key_of(call.message)])
         if call.route.socket.spec.at_most_once:
             self._note_single_start(call)
         if not ((self.count or self.outages) and earlier):
