@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from agentd.worker.commit.commits import POSSIBLE_START
+from agentd.worker.call.unstarted import POSSIBLE_START
 from flowctl.client.values import arguments, payload, value_of
 from flowctl.errors import RecipeError, Refused
 from flowctl.model.calls.approvals import Approval, Verdict
@@ -314,7 +314,8 @@ class Trial:
             has_returned = call.id in self.unacknowledged and call.failure.type == "expired"
             if has_returned or POSSIBLE_START in call.failure.message:
                 raise Unspecified(
-                    "the duplicate of a call without a record has expired", Cause.CRASH
+                    "the duplicate of a call without a record has ended without a start",
+                    Cause.CRASH,
                 )
 
     def refuse_later_expiries(self, observed: Observed) -> None:

@@ -20,6 +20,7 @@ from agentd.worker.call.partitions import add_place
 from agentd.worker.call.retries import FROM_OUTSIDE, without_restart
 from agentd.worker.call.routing import EXPIRED, CallEnd, forward, is_partial_input, resend, skip
 from agentd.worker.call.streams import Stream
+from agentd.worker.call.unstarted import POSSIBLE_START
 from flowctl.errors import TooLarge
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_columns import call_of
@@ -35,8 +36,6 @@ from flowctl.model.states import CallStatus
 from flowctl.portable.formats.references import full_size
 
 log = logging.getLogger(__name__)
-
-POSSIBLE_START = "its message is a repeat, so the call may have started and had effects"
 
 
 class Commit(Struct):

@@ -8,7 +8,7 @@ call (`duplicates.py`). It sets `ActiveCall.refusal`, on which the admission act
 from collections.abc import Sequence
 
 from agentd.worker.call.active_call import ActiveCall
-from flowctl.model.calls.messages import Failure
+from agentd.worker.call.unstarted import unscheduled
 from flowctl.services.control import Control
 
 
@@ -23,5 +23,4 @@ def refuse_unscheduled(control: Control, calls: Sequence[ActiveCall]) -> None:
         stored = present.get(call.message.schedule_id)
         sent_at = call.message.sent_at
         if stored is None or (stored.schedule.paused and sent_at and sent_at < stored.timed_at):
-            reason = f"its schedule was {'paused' if stored else 'removed'} before it started"
-            call.refusal = Failure(type="cancelled", message=reason)
+            call.refusal = unscheduled(call, is_paused=stored is not None)

@@ -28,6 +28,7 @@ from agentd.worker.call.none_inputs import has_unnamed_none, name_none
 from agentd.worker.call.partitions import held_call_of
 from agentd.worker.call.routing import EXPIRED, MAX_HOPS, CallEnd
 from agentd.worker.call.tags import arriving_tags
+from agentd.worker.call.unstarted import unscheduled
 from agentd.worker.intake.canary_line import CanaryLine
 from agentd.worker.intake.cancellations import CANCELLED, Cancellations
 from agentd.worker.intake.executors import Executors
@@ -302,8 +303,7 @@ def end_unscheduled(call: ActiveCall, admission: Admission) -> Decision | None:
     schedule = socket.spec.schedule
     if (schedule and not schedule.paused) or message.sent_at >= socket.timed_at:
         return None
-    reason = f"its schedule was {'paused' if schedule else 'removed'} before it started"
-    return admission.fail(Failure(type="cancelled", message=reason))
+    return admission.fail(unscheduled(call, is_paused=schedule is not None))
 
 
 def end_cancelled_by_tags(call: ActiveCall, admission: Admission) -> Decision | None:

@@ -9,6 +9,7 @@ from msgspec import structs
 
 from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall, CallState
 from agentd.worker.call.routing import MAX_HOPS
+from agentd.worker.call.unstarted import unscheduled
 from agentd.worker.intake.admission import Admission, Decisions
 from flowctl.base.clock import SystemClock
 from flowctl.model.calls.canvas import BOUND
@@ -454,6 +455,16 @@ def test_a_scheduled_call_ends_if_its_schedule_was_removed_while_it_was_queued(
     assert outcome.failure is not None
     assert outcome.failure.message == "its schedule was removed before it started"
     assert executors.started == ["retried", "later", "manual"]
+
+
+def test_a_redelivered_call_of_a_removed_schedule_may_have_started():
+    returned = new("returned", scheduled=True)
+    returned.redelivered = True
+
+    message = unscheduled(returned, is_paused=False).message
+
+    assert "may have started" in message
+    assert "before it started" not in message
 
 
 def test_an_expired_retry_fetches_the_other_values_of_its_join(admission: Admission) -> None:
