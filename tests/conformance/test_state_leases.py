@@ -85,3 +85,20 @@ def test_one_of_many_workers_gets_the_lease(store: Store, state_url: str) -> Non
     for thread in threads:
         thread.join(TIMEOUT)
     assert sorted(item for some in won.values() for item in some) == sorted(ids)
+
+
+def test_a_repeated_deletion_leaves_a_message_that_has_returned_to_the_outbox(store):
+    outbox = store.traffic.outbox
+    returning, bystander = confirmed = [outgoing("a1"), outgoing("a2")]
+    later = NOON.replace(year=2100)
+    store.traffic.recorder.commit([finished_commit(A, returning, bystander)])
+
+    outbox.mark_sent(confirmed)  # its answer is lost
+    store.traffic.recorder.commit([finished_commit(B, outgoing("a1"))])
+    outbox.mark_sent(confirmed)
+
+    (left,) = outbox.list_unsent(later, 10)
+    assert left.message.id == "a1"
+
+    outbox.mark_sent([left])
+    assert outbox.list_unsent(later, 10) == []

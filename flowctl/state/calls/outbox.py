@@ -9,6 +9,7 @@ returns to a queue is its own owner. Its `publisher` is the worker process that 
 empty.
 """
 
+import threading
 from collections.abc import Collection, Container, Sequence
 from datetime import datetime, timedelta
 from typing import Any
@@ -33,12 +34,25 @@ _COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")
 _MESSAGE = (OutboxRow.queue, OutboxRow.outgoing)
 _PARENT = "SELECT id, parent FROM call WHERE id = {0}"
 _KEYS_OF_MESSAGE = "SELECT message_id, attempt, queue FROM outbox WHERE message_id = {0}"
+_TIMES_OF_MESSAGE = (
+    "SELECT message_id, attempt, queue, created_at FROM outbox WHERE message_id = {0}"
+)
 _PAGE = 500
 _SENDER_LAG = 1.0
 """Seconds within which a worker usually deletes the messages that it has published."""
 KEY = ("message_id", "attempt", "queue")
 """The key of a message, in the outbox and among the timers."""
 _TIMER_COLUMNS = (*KEY, "due_at", "place", "in_trash", "run_id", "canvas", "message")
+
+
+class _Deletion(threading.local):
+    """The last deletion of a thread: its messages, and the time of its first try."""
+
+    messages: Sequence[Outgoing] = ()
+    tried_at = 0
+
+
+_last_deletion = _Deletion()
 
 
 class Outbox(Repository):
@@ -278,8 +292,29 @@ def is_confirmed(message_id: Any) -> Any:
 
 
 def forget(database: Database, messages: Sequence[Outgoing]) -> None:
-    """Delete messages; a retry differs from the message of their call."""
+    """Delete messages; a retry differs from the message of their call.
+
+    If the answer is lost, the same objects are deleted again. Meanwhile a message may have returned
+    to the outbox, as after a decision, and that row must stay.
+    """
+    if not messages:
+        return
+
+    earlier = _last_deletion.messages
+    if earlier and any(sent is earlier[0] for sent in messages):
+        returned = _written_since(database, earlier, _last_deletion.tried_at)
+        messages = [sent for sent in messages if _key(sent) not in returned]
+    else:
+        _last_deletion.messages = tuple(messages)
+        _last_deletion.tried_at = micros(database.clock.now())
+
     delete_rows(database, "outbox", *keys(messages))
+
+
+def _written_since(database: Database, messages: Sequence[Outgoing], since: int) -> set[Row]:
+    """Return the keys of those messages whose rows are newer than a time."""
+    rows = look_up(database, _TIMES_OF_MESSAGE, [(sent.message.id,) for sent in messages])
+    return {tuple(key) for *key, created_at in rows if created_at > since}
 
 
 def outbox_rows(database: Database, messages: Sequence[tuple[str, Outgoing]]) -> Rows:
