@@ -219,4 +219,5 @@ class Disturbances:
         self.purges.append(
             Purge(filled[queue], entry.id, [t for t in targets if t.call not in left])
         )
+        self._trial.purged |= {target.call for target in self.purges[-1].targets}
         return True

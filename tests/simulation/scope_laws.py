@@ -255,9 +255,7 @@ class ScopeLaws:
         copies = 2 if is_sent_twice and target.call == target.run else 1
         has_all = purged.count(target) >= copies and not target.may_be_duplicate
         is_caught = target.socket in influence.guarded(self._flow)
-        # After a crash or an outage, a worker or the outbox may have had another copy.
-        attempts = self._trial.ledger.read() if self._trial.outages else []
-        has_run = any(attempt.call == target.call and attempt.succeeded for attempt in attempts)
+        has_run = target.call in self._trial.runs_despite_purge()
         return has_all and not (is_caught or target.is_absence or has_run)
 
 

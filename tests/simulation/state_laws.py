@@ -80,16 +80,12 @@ class StateLaws:
         }
 
     def _runs_despite_purge(self, run: str, claim: _Claim, attempts: list[Attempt]) -> bool:
-        """Return whether a purge took a message, and no record showed that a worker had its call.
-
-        That worker had the other message of a repeated key, or had lost the broker and the database.
-        """
-        send = self._trial.sends_by_run()[run]
-        has_purge = any(name == "purge" for _, name in self._flow.disturbances)
-        started = {attempt.call for attempt in attempts if attempt.start <= claim.at}
-        if has_purge and started & self._trial.looked_dead:
+        """Return whether a purge took one message of a call, while another was in a worker."""
+        if run in self._trial.runs_despite_purge().values():
             return True
 
+        send = self._trial.sends_by_run()[run]
+        has_purge = any(name == "purge" for _, name in self._flow.disturbances)
         starts = [attempt.start for attempt in attempts if attempt.call == run]
         if send.form != "twice" or not has_purge or not starts:
             return False

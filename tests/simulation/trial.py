@@ -98,6 +98,8 @@ class Trial:
         """The run of each send."""
         self.accepted: list[tuple[Send, str]] = []
         """Each send that has returned, also a repeat, with the ID of its call."""
+        self.purged: set[str] = set()
+        """The calls whose messages a purge has taken."""
         self.looked_dead: set[str] = set()
         """The running calls whose worker has lost their message and the database."""
         self.unacknowledged: set[str] = set()
@@ -293,6 +295,18 @@ class Trial:
     def is_real_time(self) -> bool:
         """Whether the flow runs on daemons, which other flows keep busy."""
         return self.layout.durations is REAL
+
+    def runs_despite_purge(self) -> dict[str, str]:
+        """Return the run of each purged call that has run before the undo, from another copy.
+
+        After a crash or an outage, a worker or the outbox may have one; see guarantees.md.
+        """
+        if not self.outages or self.is_repaired:
+            return {}
+
+        records = self._control.store.traffic.calls.find(sorted(self.purged))
+        runs = {call.id: call.run_id for call in records if not call.is_unrun}
+        return runs | {a.call: a.run for a in self.ledger.read() if a.call in self.purged}
 
     def refuse_expired_duplicates(self, observed: Observed) -> None:
         """Raise `Unspecified` if a call without a record has run, and its duplicate has expired.
