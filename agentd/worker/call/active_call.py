@@ -141,6 +141,8 @@ class ActiveCall(Struct):
     """The time limit that its executor reported with the line, if the task has its own."""
     redelivered: bool = False
     """Another consumer may have received it and may still run it."""
+    may_be_held: bool = False
+    """This worker has tried to store it as a held call, so another may have taken and run it."""
     suspect: bool = False
     """It was redelivered so often that it may crash its worker: its start is recorded first."""
     lost_starts: int = 0

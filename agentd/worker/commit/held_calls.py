@@ -114,7 +114,12 @@ class HeldCallFeed:
         sockets: dict[QueueName, SocketSpec] = {
             held.socket: call.route.socket.spec for call, held in holds
         }
-        repeats = [call.message.id for call, _ in holds if call.may_be_duplicate]
+        repeats = [
+            call.message.id for call, _ in holds if call.may_be_duplicate or call.may_be_held
+        ]
+        for call, _ in holds:  # after an outage, the committer repeats this step
+            call.may_be_held = True
+
         paused = {held.socket for call, held in holds if call.route.socket.paused}
         ended = self._control.store.traffic.partitions.hold(
             sockets, [held for _, held in holds], repeats, paused=paused

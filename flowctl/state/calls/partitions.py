@@ -178,7 +178,7 @@ class _Due(NamedTuple):
 class Partitions(Repository):
     """The held calls of sockets with partitions; `now` defaults to the time of the server."""
 
-    @idempotent_writing
+    @writing
     def hold(
         self,
         sockets: Sockets,
