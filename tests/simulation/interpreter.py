@@ -835,8 +835,9 @@ class Interpreter:
             waiting |= set() if own.plug else {own.node.name}
             for plug in [own.plug] if own.plug else self._flow.leaving(own.node.name):
                 waiting |= self._forks.ends_behind(plug, descent)
-        if waiting & {*handled, *(plug.target for plug in handled if plug.argument)}:
+        if served := waiting & {*handled, *(plug.target for plug in handled if plug.argument)}:
             self._corners.add(_SERVED)
+            waiting -= served
         omitting = [gather for gather, verdict in verdicts.items() if verdict == "omit"]
         return [own for own in omitting if self._forks.ends_behind(own.plug, descent) & waiting]
 
