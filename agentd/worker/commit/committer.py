@@ -78,8 +78,11 @@ from flowctl.services.queues.backlog import FULL_PAUSE
 
 type _OnReserved = Callable[[Reservation], None]
 
-_RETRY_DELAYS = Backoff(0.05, 5.0)
-"""First and longest delay, in seconds, between attempts while state or broker are unavailable."""
+_RETRY_DELAYS = Backoff(0.05, 1.0)
+"""First and longest delay, in seconds, between attempts while state or broker are unavailable.
+
+After an outage, outcomes must be on record before their duplicates start (`duplicates.UNSEEN`).
+"""
 _FEED_PAUSE = 0.5
 _COUNT_SECONDS = 2.0
 _acks_later = attrgetter("acks_later")
