@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.messages import DEADLINE, REMOVED
+from flowctl.model.calls.messages import REMOVED
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.cuts import Bounded, bounded
 from flowctl.services.control import Control
@@ -35,8 +35,9 @@ def find(control: Control, network: str = "") -> Bounded[Call]:
     by_id = {call.id: call for call in traffic.calls.ended_calls(ids) if call.network in networks}
     calls = [by_id[id_] for id_ in ids if id_ in by_id and not _is_tolerated(by_id[id_])]
     calls, _ = retry_checks.by_cancelled_run(control, failed_calls.not_retried(control, calls))
-    # A missed deadline is a failure of its own, which no retry of a failed step repairs.
-    reports = [call for call in calls if not (call.failure and call.failure.reason == DEADLINE)]
+    # No retry of a failed step repairs a final failure, so it is listed beside that step.
+    final = {call.id for call in reported_failures.final_failures(control, calls)}
+    reports = [call for call in calls if call.id not in final]
     steps = reported_failures.failed_steps(control, reports)
     own = [call for call in calls if all(step.id == call.id for step in steps.get(call.id, ()))]
     return Bounded(_without_handled(control, _without_replayed(control, own)), cuts)
