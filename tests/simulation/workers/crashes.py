@@ -53,7 +53,7 @@ class Crashes:
         self._disconnected_at: dict[Key, float] = {}
         """When the worker of each start without an outcome has lost its connection to the broker."""
         self._database_resumes_at = 0.0
-        self._broker_lost_at = -inf
+        self._broker_lost_at = self._broker_back_at = -inf
 
     def note_outage(self, seconds: float) -> None:
         self.count += 1
@@ -66,6 +66,7 @@ class Crashes:
 
     def note_broker_outage(self, seconds: float) -> None:
         self._broker_lost_at, _ = self._note_server_outage(seconds)
+        self._broker_back_at = self._broker_lost_at + seconds
         self._note_lost_messages(self._without_outcome(list(self._starts)))
 
     def _note_lost_messages(self, keys: Sequence[Key]) -> None:
@@ -99,7 +100,7 @@ class Crashes:
         start = _Start(call, pid, clock.now().timestamp(), trial.is_repaired)
         earlier = self._starts.get(key_of(call.message)) or self._lost_claim(pid, call)
         self._starts[key_of(call.message)] = start
-        if call.received_at.timestamp() <= self._broker_lost_at:  # its worker has yet to notice
+        if call.received_at.timestamp() < self._broker_back_at:  # over the former connection
             self._note_lost_messages([key_of(call.message)])
         if call.route.socket.spec.at_most_once:
             self._note_single_start(call)
