@@ -179,7 +179,7 @@ TESTED = (
         "repaired-corners",
         SERIES["corners"],
         (),
-        (85721411, 51058341, 8083073, 68287892, 85180175, 63690471, 6631311),
+        (85721411, 51058341, 8083073, 68287892, 85180175, 63690471, 6631311, 10750626),
     ),
     Seeds("inner-failures", SERIES["choices"], (), (76596281,)),
     Seeds("returned-leases", SERIES["guards"], (), (5676228,)),

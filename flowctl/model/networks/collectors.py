@@ -49,7 +49,7 @@ class Way(Struct, frozen=True):
     source: str
     target: str
     queue: QueueName = NO_QUEUE
-    is_of_errors: bool = False
+    kind: PlugKind = PlugKind.RESULT
 
 
 class Collectors(Struct, frozen=True):
@@ -154,12 +154,19 @@ class Collectors(Struct, frozen=True):
     def _joins_forked_by(self, socket: str, ways: Sequence[Way]) -> list[Collector]:
         """Return the joins that fork at the source of these ways, if its outputs reach a socket.
 
-        A call that fails is no fork: the values behind its error plugs are joined by their run.
+        An output takes the ways of one kind. A call that fails is no fork: the values behind its
+        error plugs are joined by their run.
         """
-        of_outputs = [way for way in ways if not way.is_of_errors]
-        if not any(socket in _below(self.ways, way.target) for way in of_outputs):
-            return []
-        return self.forked_joins([way.queue for way in of_outputs])
+        offered = [way.queue for way in ways if way.kind is not PlugKind.ERROR]
+        joins = []
+        for kind in (PlugKind.RESULT, PlugKind.REJECT):
+            taken = [way for way in ways if way.kind is kind]
+            if any(socket in _below(self.ways, way.target) for way in taken):
+                queues = [way.queue for way in taken]
+                chosen = (self.by_name[name] for name in self.unchosen_arguments(offered, queues))
+                joins += self.forked_joins(queues)
+                joins += (join for join in chosen if join.forks_at_choice)
+        return joins
 
 
 NO_COLLECTORS = Collectors()
@@ -233,7 +240,7 @@ _End = tuple[Collector, list[tuple[Plug, str]]]
 
 
 def _way(plug: Plug) -> Way:
-    return Way(plug.spec.source, plug.spec.target, plug.queue, plug.spec.kind is PlugKind.ERROR)
+    return Way(plug.spec.source, plug.spec.target, plug.queue, plug.spec.kind)
 
 
 def _gathers(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]]) -> list[_End]:
