@@ -340,8 +340,9 @@ class Trial:
         had_outage = self.flow.cluster and len(self.outages) > self._outages_before_repair
         # A worker takes no messages while its outputs wait for room in such a queue.
         has_slow_queue = self.flow.cluster and any(
-            "rate" in node.keys and "max_length" in node.keys.get("queue", {})
+            "rate" in node.keys and "max_length" in own.keys.get("queue", {})
             for node in self.flow.nodes.values()
+            for own in (node, *self.flow.entering(node.name))
         )
         for socket, kind in observed.failures:
             keys = self.flow.nodes[socket].keys
