@@ -147,6 +147,17 @@ def at_stream_end(outgoing: Outgoing, count: int) -> Outgoing:
     )
 
 
+def _needs_absence(collector: Collector, reason: Reason, leading: Sequence[int], sent: int) -> bool:
+    """Return whether a collector gets an absence, if the messages `leading` lead to it.
+
+    The messages after the first `sent` are absences for earlier collectors. Those may run with
+    other values, and then do not tell a later join that a call had no value for it.
+    """
+    if reason is Reason.NO_VALUE and not collector.generator:
+        return all(number >= sent for number in leading)
+    return not leading
+
+
 class Tickets:
     """The tickets that a call holds."""
 
@@ -278,8 +289,8 @@ class Tickets:
                 parts.append([])
                 if not needs_all(collector):
                     omissions.append(self._omission(sender, collector, label))
-            elif not (leading or is_late(ticket)):
-                leading = [len(messages)]
+            elif not is_late(ticket) and _needs_absence(collector, reason, leading, len(sent)):
+                leading.append(len(messages))
                 messages.append(self.absence(sender, collector, label, reason))
                 parts.append([])
 
