@@ -241,7 +241,11 @@ class Worker:
                 self._executors.handle_events(key.data[0], key.data[1], events)
         self._inbox.run_posted()
         self._proceed()
-        if self._clock.monotonic() >= min(self._next_tick, self._timeout_at):
+
+        now = self._clock.monotonic()
+        if self._next_tick > now + TICK and not self._stable.pool.is_idle:
+            self._next_tick = now + TICK  # a rate starts a call without an event
+        if now >= min(self._next_tick, self._timeout_at):
             self._tick()
 
     def _after_other_thread(self) -> float:
