@@ -160,7 +160,7 @@ class PrefetchControl:
         singly = {lane for lane in by_lane if holding.singly and kind_of_lane(lane) not in in_bulk}
         for_ended = 0 if holding.singly else min(most, holding.spare) // 4
         windows = Windows(by_lane | of_intake, accepts, singly, for_ended, holding.slots == 1)
-        self._consumer.set_prefetch(windows, self._deliveries_of_blocked())
+        self._consumer.set_prefetch(windows, self._deliveries_of_blocked(running))
 
         # Without a free slot, no delivery shows a backlog.
         is_full = holding.singly and len(running) >= holding.slots
@@ -317,11 +317,15 @@ class PrefetchControl:
             return False
         return admission.clock.monotonic() - admission.waiting[-1].delivered > CLAIMED_AFTER
 
-    def _deliveries_of_blocked(self) -> list[tuple[QueueName, Tag]]:
-        blocked = self._triage.blocked
+    def _deliveries_of_blocked(self, running: Sequence[ActiveCall]) -> list[tuple[QueueName, Tag]]:
+        """Return those of blocked sockets, except of running calls, which their lane counts."""
+        if not (blocked := self._triage.blocked):
+            return []
+
+        counted = set(map(id, running))
         return [
             (call.route.queue, tag)
-            for call in (self._in_flight if blocked else ())
-            if call.route.socket.name in blocked
+            for call in self._in_flight
+            if call.route.socket.name in blocked and id(call) not in counted
             for tag in call.tags.copy()  # the committer takes them
         ]

@@ -307,7 +307,10 @@ TESTED = (
         _servers_were_down,
     ),
     Seeds(
-        "repaired-long-calls", SERIES["long-calls"], (), (27, 58629442, 5529396, 50362387, 72635740)
+        "repaired-long-calls",
+        SERIES["long-calls"],
+        (),
+        (27, 58629442, 5529396, 50362387, 72635740, 72635794),
     ),
     Seeds("repaired-requests", SERIES["requests"], (), (71230035, 71230045)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
