@@ -81,7 +81,8 @@ class IdleTime:
         """
         query = """SELECT 1 FROM timer JOIN call_owner ON call_id = timer.message_id
             JOIN outbox ON owner = call_id"""
-        if not connection_of(self._control).execute(query).fetchone():
+        has_debounce = any(wait.reason == "debounce" for wait in self._waits())
+        if not (has_debounce and connection_of(self._control).execute(query).fetchone()):
             return False
 
         due = min(self._next_turn(), self._next_listed_time(LATER))

@@ -248,11 +248,17 @@ class SteppedRuntime:
         starts = self.crashes.starts
         has_stepped = self._threads.step()
         self._steps = self._steps + 1 if self.crashes.starts == starts else 0
-        if self._steps > due_work.MOST_STEPS / 8 and self._idle.skip_polls_of_duplicates():
+        if self._steps > due_work.MOST_STEPS / 8 and self._skip_polls():
             self._steps = 0
         if self._steps > due_work.MOST_STEPS:
             self._stop()
         return has_stepped
+
+    def _skip_polls(self) -> bool:
+        """During an outage and its recovery, senders wait for the broker, and not for a rule."""
+        now = self._clock.now().timestamp()
+        is_over = all(end < now for _, end in self._trial.outages)
+        return is_over and self._idle.skip_polls_of_duplicates()
 
     def _work(self) -> bool:
         """Run a step, or else let people decide; return False if all wait."""
