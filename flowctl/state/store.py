@@ -474,6 +474,11 @@ class Store:
         """The monotonic time since which the server is unreachable; None while it answers."""
         return self._database.lost_at
 
+    @property
+    def last_lost_at(self) -> float:
+        """The last monotonic time at which the server was unreachable; -inf if it never was."""
+        return self._database.last_lost_at
+
     def dump(self) -> dict[str, Any]:
         """Return all tables as lists of rows of plain JSON values."""
         return self._schema.dump()

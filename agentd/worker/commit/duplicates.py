@@ -28,6 +28,8 @@ from flowctl.services.control import Control
 
 LEASE = CLAIM_LEASE.total_seconds()
 """Seconds after which other workers may run the calls of a worker that renews no leases."""
+RENEWED_WITHIN = LEASE / 3
+"""Seconds after an outage of the database within which living workers have renewed their leases."""
 SOON = 1.0
 """Delay of a message whose call is leased to another worker."""
 LATER = 15.0
@@ -65,7 +67,7 @@ class Duplicates:
         """Decide what to do with deliveries, and lease the calls that run here."""
         verdict = Verdict()
         left = self._filter_unfinished(calls, verdict)
-        leased = self.lease(call.message.id for call in left if self._may_lease(call))
+        leased = self.lease(self._unowned([one.message.id for one in left if self._may_lease(one)]))
         leased |= {call.message.id for call in left if call.place}
         verdict.elsewhere = [call for call in left if call.message.id not in leased]
         # Their outcome may have been committed just before the lease was acquired.
@@ -78,6 +80,15 @@ class Duplicates:
 
     def _may_lease(self, call: ActiveCall) -> bool:
         return call.place is None and not (call.message.resent and self._has_peers())
+
+    def _unowned(self, ids: list[CallId]) -> list[CallId]:
+        """Just after an outage of the database, omit the calls whose leases may yet be renewed."""
+        store = self._control.store
+        if not ids or self._control.clock.monotonic() - store.last_lost_at >= RENEWED_WITHIN:
+            return ids
+
+        owned = store.traffic.owners.of_others(self._worker, ids)
+        return [call_id for call_id in ids if call_id not in owned]
 
     def _filter_unfinished(self, calls: Sequence[ActiveCall], verdict: Verdict) -> list[ActiveCall]:
         if not calls:

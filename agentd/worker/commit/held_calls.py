@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from math import inf
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.commit.duplicates import LEASE
+from agentd.worker.commit.duplicates import LEASE, RENEWED_WITHIN
 from agentd.worker.intake.partition_demand import Demand, held_lengths, intake_queues
 from flowctl.base.failpoints import reach
 from flowctl.model.addresses import QueueName, socket_of, whole_queue
@@ -266,7 +266,7 @@ class HeldCallFeed:
         if over := [
             lease
             for (lease, until), since in self._lapsed.items()
-            if until is None or now - since >= LEASE / 3
+            if until is None or now - since >= RENEWED_WITHIN
         ]:
             traffic.partitions.recover(sockets, over)
 

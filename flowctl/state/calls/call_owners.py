@@ -36,6 +36,7 @@ _REPLACE = "ON CONFLICT (call_id) DO UPDATE SET " + ", ".join(
 _OWN_LEASE = (
     "SELECT call_id FROM call_owner WHERE call_id = {0} AND worker = {1} AND expires_at = {2}"
 )
+_OWNER = "SELECT call_id, worker FROM call_owner WHERE call_id = {0}"
 # By the queue, because not every account may read the message.
 _IS_CLAIMED = CallOwnerRow.queue != SQL("''")
 _IS_UNCLAIMED = CallOwnerRow.queue == ""
@@ -103,6 +104,12 @@ class CallOwners(Repository):
         where = [_IS_CLAIMED, CallOwnerRow.expires_at < now]
         order = (CallOwnerRow.expires_at,)
         return load(self.database, Claim, CallOwnerRow, *where, order=order, limit=limit)
+
+    @reading
+    def of_others(self, worker: str, ids: Sequence[CallId]) -> set[CallId]:
+        """Return those calls on which another worker has a lease, even one that has expired."""
+        rows = look_up(self.database, _OWNER, [(call_id,) for call_id in ids])
+        return {CallId(call_id) for call_id, owner in rows if owner not in (worker, "")}
 
     @reading
     def is_attended(self, call_id: str) -> bool:

@@ -17,6 +17,7 @@ import weakref
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache, cached_property, partial, wraps
+from math import inf
 from typing import Any, Concatenate
 
 lazy from peewee import SQL
@@ -134,6 +135,8 @@ class Database(ProcessBound):
         """The tables of which the server has refused a column with payloads."""
         self.lost_at: float | None = None
         """The monotonic time since which the server is unreachable; None while it answers."""
+        self.last_lost_at = -inf
+        """The last monotonic time at which it was unreachable."""
         self._begin()
         self.statements = _statements(driver.name)
 
@@ -400,6 +403,7 @@ class Database(ProcessBound):
         is_lost = classified.kind is Kind.LOST
         self.lost_at = (self.lost_at or self._timer.monotonic()) if is_lost else None
         if is_lost:
+            self.last_lost_at = self._timer.monotonic()
             session.hang_up()
         if classified.kind is Kind.FINAL or self._timer.monotonic() >= deadline:
             raise classified.error from error

@@ -13,6 +13,7 @@ from math import inf
 from typing import NamedTuple
 
 from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.commit.duplicates import LATER, RENEWED_WITHIN
 from agentd.worker.intake.triage import Key, key_of
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Track
@@ -61,7 +62,9 @@ class Crashes:
         self.trial.outages.append((now, now + seconds + RECOVERY))
 
     def note_database_outage(self, seconds: float) -> None:
-        _, self._database_resumes_at = self._note_server_outage(seconds)
+        now, self._database_resumes_at = self._note_server_outage(seconds)
+        if self.count:  # the leases of a dead worker get as much time as those of living ones
+            self.trial.outages.append((now, self._database_resumes_at + RENEWED_WITHIN + LATER))
         self._note_apparent_deaths()
 
     def note_broker_outage(self, seconds: float) -> None:

@@ -3,6 +3,7 @@
 An outage begins at a request of a daemon. That request may take effect although it fails, as when its answer is lost.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
@@ -88,12 +89,15 @@ class DatabaseServer(Server):
         self._run = store._database.run
         self._session = store._database._session()
         self._lost_at: dict[Process, float] = {}
+        self._last_lost_at: defaultdict[Process, float] = defaultdict(lambda: -inf)
 
     @contextmanager
     def installed(self) -> Iterator[None]:
         """Pass each unit of work through `request`."""
         lost_at = property(lambda _store: self._lost_at.get(self._threads.process))
+        last_lost_at = property(lambda _store: self._last_lost_at[self._threads.process])
         with ExitStack() as stack:
+            stack.enter_context(patch.object(Store, "last_lost_at", last_lost_at))
             stack.enter_context(patch.object(self._database, "run", self._run_unit))
             # A step that can pause has its own thread, which would get a second connection.
             stack.enter_context(patch.object(self._database, "_session", lambda: self._session))
@@ -115,8 +119,9 @@ class DatabaseServer(Server):
             )
             raise
 
-        if self._threads.is_in_daemon:
-            self._lost_at.pop(process, None)
+        # Its last attempt may be long ago here, because polls are late while nothing moves.
+        if self._threads.is_in_daemon and self._lost_at.pop(process, None) is not None:
+            self._last_lost_at[process] = self._threads.clock.seconds
         return result
 
 

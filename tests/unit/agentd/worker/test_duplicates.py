@@ -10,7 +10,7 @@ import pytest
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.partitions import held_call_of
 from agentd.worker.commit.approvals import store_approvals
-from agentd.worker.commit.duplicates import UNSEEN, Duplicates
+from agentd.worker.commit.duplicates import RENEWED_WITHIN, UNSEEN, Duplicates
 from flowctl.base.clock import SystemClock
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.networks.flow import Track
@@ -58,6 +58,19 @@ def test_released_call_runs_on_another_worker(store: Store) -> None:
     assert (verdict.run, verdict.elsewhere) == ([first], [second])
     one.close()
     assert other.judge([second]).run == [second]
+
+
+def test_an_expired_lease_is_respected_just_after_an_outage_of_the_database(store):
+    store.traffic.owners.lease("w1", ["c1"], -1)
+    other = worker(store, "w2")
+    leased, bystander = keyed_call("c1"), keyed_call("c2")
+
+    store._database.last_lost_at = SystemClock().monotonic()
+    verdict = other.judge([leased, bystander])
+    assert (verdict.run, verdict.elsewhere) == ([bystander], [leased])
+
+    store._database.last_lost_at -= RENEWED_WITHIN
+    assert other.judge([leased]).run == [leased]
 
 
 def test_an_absence_is_looked_up_although_it_has_no_flag():
