@@ -12,6 +12,7 @@ from pathlib import Path
 
 import psutil
 
+from flowctl.errors import RecipeError
 from flowctl.model.addresses import DEAD
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import ACTIVE
@@ -26,7 +27,7 @@ from tests.simulation.grammar import draw
 from tests.simulation.graph import FAR, HOME, Flow
 from tests.simulation.key_laws import SCHEDULE_PERIODS
 from tests.simulation.recipes import REAL, Layout, documents
-from tests.simulation.trial import Trial, apply
+from tests.simulation.trial import Trial, apply, read_recipe
 from tests.support.cluster import TIMEOUT, Cluster
 
 KINDS = ("daemons-embedded", "daemons-servers")
@@ -101,10 +102,29 @@ def _run_round(cluster: Cluster, flows: Sequence[Flow]) -> Iterator[Outcome]:
             yield Outcome(flow, refusal=reason)
         else:
             accepted.append(flow)
+
+    layout = Layout(cluster.home, REAL, suffix=str(flows[0].seed))
+    while blocked := _blocked_by_others(accepted, layout):
+        accepted.remove(blocked.flow)
+        yield blocked
+
     if accepted:
-        layout = Layout(cluster.home, REAL, suffix=str(accepted[0].seed))
         with cluster.control() as control:
             yield from _ClusterRuntime(cluster, control, layout, accepted).run()
+
+
+def _blocked_by_others(flows: Sequence[Flow], layout: Layout) -> Outcome | None:
+    """Return a flow whose stream is refused because other flows share its processors."""
+    try:
+        for name, document in documents(flows, layout).items():
+            read_recipe(document, name)
+    except RecipeError as error:
+        refusal = course.refusal_of(error)
+        for flow in flows:
+            if "would block the processor" in refusal and layout.prefix(flow) in refusal:
+                return Outcome(flow, refusal=refusal)
+        raise
+    return None
 
 
 class _ClusterRuntime:

@@ -74,14 +74,15 @@ class Observed:
 def apply(control: Control, documents: dict[str, Document]) -> None:
     """Plan and apply recipes in their order."""
     for name, document in documents.items():
-        recipe = recipes.as_copy(control, _read(json.loads(json.dumps(document)), name))
+        recipe = recipes.as_copy(control, read_recipe(document, name))
         embedded_recipes.check(control, [recipe])
         planned = recipes.plan(control, recipe, origin=Origin.RECIPE)
         recipes.apply(control, waiting_work.forced(control, planned))
 
 
-def _read(document: Document, name: str) -> recipe_reading.Recipe:
+def read_recipe(document: Document, name: str) -> recipe_reading.Recipe:
     """Return a recipe; several lists for one input still run in networks that were stored with them."""
+    document = json.loads(json.dumps(document))
     try:
         return recipe_reading.from_values(document, name)
     except RecipeError:
