@@ -147,15 +147,13 @@ def at_stream_end(outgoing: Outgoing, count: int) -> Outgoing:
     )
 
 
-def _needs_absence(collector: Collector, reason: Reason, leading: Sequence[int], sent: int) -> bool:
+def _needs_absence(collector: Collector, leading: Sequence[int], for_joins: set[int]) -> bool:
     """Return whether a collector gets an absence, if the messages `leading` lead to it.
 
-    The messages after the first `sent` are absences for earlier collectors. Those may run with
-    other values, and then do not tell a later join that a call had no value for it.
+    The messages `for_joins` tell earlier joins that a call had no value. Such a join may run with
+    other values, and then does not tell a later join.
     """
-    if reason is Reason.NO_VALUE and not collector.generator:
-        return all(number >= sent for number in leading)
-    return not leading
+    return not leading if collector.generator else for_joins.issuperset(leading)
 
 
 class Tickets:
@@ -273,6 +271,7 @@ class Tickets:
         messages = list(sent)
         parts: list[list[Gather]] = [[] for _ in messages]
         omissions = []
+        for_joins: set[int] = set()
 
         for name, collector in self.collectors.by_name.items():
             if (ticket := self.carried.get(name)) is None:
@@ -289,7 +288,9 @@ class Tickets:
                 parts.append([])
                 if not needs_all(collector):
                     omissions.append(self._omission(sender, collector, label))
-            elif not is_late(ticket) and _needs_absence(collector, reason, leading, len(sent)):
+            elif not is_late(ticket) and _needs_absence(collector, leading, for_joins):
+                if reason is Reason.NO_VALUE and not collector.generator:
+                    for_joins.add(len(messages))
                 leading.append(len(messages))
                 messages.append(self.absence(sender, collector, label, reason))
                 parts.append([])
