@@ -731,12 +731,12 @@ class Interpreter:
         self._report(call, kind, "final" if is_final else "failed", inlet)
 
         # A record has no descent, so its retry is late for each gather around its socket.
-        if not self._has_dead_letter(call):
+        has_letter = kind == "expired" or self._has_dead_letter(call)
+        if not has_letter:
             call.late |= self._gathers_around(call.node)
 
         # A retry without a dead letter is a new call, which commits again.
-        is_new_call = self._flow.loses_dead_letters
-        if is_new_call or not (kind == "expired" or self._has_dead_letter(call)):
+        if self._flow.loses_dead_letters or not has_letter:
             self._committed = [other for other in self._committed if other is not call]
 
     def _gathers_around(self, node: Node) -> set[Collector]:

@@ -190,6 +190,7 @@ TESTED = (
             10750626,
             10750944,
             71757377,
+            71757436,
         ),
     ),
     Seeds("inner-failures", SERIES["choices"], (), (76596281,)),
