@@ -196,7 +196,15 @@ TESTED = (
     Seeds("inner-failures", SERIES["choices"], (), (76596281,)),
     Seeds("returned-leases", SERIES["guards"], (), (5676228,)),
     Seeds("removed-gathers", SERIES["histories"], (), (9652007,)),
-    Seeds("former-names", SERIES["histories"], (9484,), (755,)),
+    Seeds(
+        "former-names",
+        SERIES["histories"],
+        (9484,),
+        (
+            755,
+            82728936,
+        ),
+    ),
     Seeds("retried-keys", SERIES["histories"], (), (763, 200175)),
     Seeds(
         "repaired-disturbances",

@@ -32,7 +32,9 @@ class SteppedQueue(LocalQueue):
             if not call.place:
                 self._broker.requeue(Outgoing(queue=call.route.queue, message=call.message))
         if any(call.place for call in waiting):
-            self._control.store.traffic.partitions.give_back(former._partitioned, _WORKER, ())
+            store = self._control.store  # the calls may be under new names by now
+            present = {socket.queue: socket.spec for socket in store.flows.sockets("")}
+            store.traffic.partitions.give_back(former._partitioned | present, _WORKER, ())
 
     def _work(self) -> bool:
         has_worked = super()._work()
