@@ -165,7 +165,9 @@ class _History:
 
         if any(entry.action == "apply" for entry in later):
             for spec in self._store.flows.spec(NETWORK).processors:
-                is_fixed = spec.name in scaled and not (spec.scale or before[spec.name].scale)
+                # One that was removed since returns as it was in that version.
+                is_kept = spec.name in scaled and spec.name in before
+                is_fixed = is_kept and not (spec.scale or before[spec.name].scale)
                 if is_fixed and spec.concurrency != scaled[spec.name]:
                     yield "a rollback keeps the changes of operators", f"concurrency of {spec.name}"
 

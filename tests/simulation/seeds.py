@@ -124,7 +124,7 @@ TESTED = (
         "releases",
         SERIES["releases"],
         (),
-        (*range(8), 37, 81, 119, 88060789, 58413111, 62188031),
+        (*range(8), 37, 81, 119, 88060789, 58413111, 62188031, 17864196),
         _operations_took_place,
     ),
     Seeds("events", SERIES["events"], (), range(16), _operations_took_place),
