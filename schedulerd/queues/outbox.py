@@ -7,12 +7,11 @@ returns claimed calls to their queues when their leases have expired.
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
-from math import inf
 
 import msgspec
 
 from flowctl.base.daemons.time_scale import scaled
-from flowctl.errors import PublishFailed, StateUnavailable
+from flowctl.errors import PublishFailed
 from flowctl.model.addresses import is_parked, network_of, unroutable_queue
 from flowctl.model.calls.call_events import ORPHANED
 from flowctl.model.calls.calls import Event
@@ -57,19 +56,14 @@ class Sweeps:
     def __init__(self, control: Control, flow_cache: FlowCache) -> None:
         self._control = control
         self._flow_cache = flow_cache
-        self._connected_since = inf
+        self._began = control.clock.monotonic()
 
     def run(self, now: datetime, age: float) -> int:
         """Do what `sweep` does."""
-        moment = self._control.clock.monotonic()
-        self._connected_since = min(self._connected_since, moment)
-        is_early = moment - self._connected_since < scaled(RESEND_AFTER)
-
-        try:
-            return sweep(self._control, self._flow_cache, now, age, spares_workers=is_early)
-        except StateUnavailable:
-            self._connected_since = inf
-            raise
+        control = self._control
+        connected_since = max(self._began, control.store.last_lost_at)
+        is_early = control.clock.monotonic() - connected_since < scaled(RESEND_AFTER)
+        return sweep(control, self._flow_cache, now, age, spares_workers=is_early)
 
 
 def sweep(

@@ -67,7 +67,8 @@ class Duplicates:
         """Decide what to do with deliveries, and lease the calls that run here."""
         verdict = Verdict()
         left = self._filter_unfinished(calls, verdict)
-        leased = self.lease(self._unowned([one.message.id for one in left if self._may_lease(one)]))
+        wanted = [call.message.id for call in left if self._may_lease(call)]
+        leased = self.lease(self._without_renewable(wanted))
         leased |= {call.message.id for call in left if call.place}
         verdict.elsewhere = [call for call in left if call.message.id not in leased]
         # Their outcome may have been committed just before the lease was acquired.
@@ -81,7 +82,7 @@ class Duplicates:
     def _may_lease(self, call: ActiveCall) -> bool:
         return call.place is None and not (call.message.resent and self._has_peers())
 
-    def _unowned(self, ids: list[CallId]) -> list[CallId]:
+    def _without_renewable(self, ids: list[CallId]) -> list[CallId]:
         """Just after an outage of the database, omit the calls whose leases may yet be renewed."""
         store = self._control.store
         if not ids or self._control.clock.monotonic() - store.last_lost_at >= RENEWED_WITHIN:

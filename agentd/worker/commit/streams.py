@@ -128,8 +128,9 @@ def commit_values(
     streams = control.store.traffic.streams
     taken = list(_take(calls, assignment, control.clock.now()))
 
-    new = [part.call for part in taken if part.stream.progress is None]
-    passed = _passed_before(control, [part for part in taken if part.stream.progress is None])
+    first = [part for part in taken if part.stream.progress is None]
+    new = [part.call for part in first]
+    passed = _passed_before(control, first)
     left = {call_id: earlier.count for call_id, earlier in passed.items()}
 
     # A worker that died may not have published them, and the scheduler leaves running calls alone.

@@ -163,9 +163,11 @@ class Collectors(Struct, frozen=True):
             taken = [way for way in ways if way.kind is kind]
             if any(socket in _below(self.ways, way.target) for way in taken):
                 queues = [way.queue for way in taken]
-                chosen = (self.by_name[name] for name in self.unchosen_arguments(offered, queues))
                 joins += self.forked_joins(queues)
-                joins += (join for join in chosen if join.forks_at_choice)
+
+                # A gate that leads to only some arguments can be a fork too.
+                partly_filled = map(self.by_name.get, self.unchosen_arguments(offered, queues))
+                joins += (join for join in partly_filled if join and join.forks_at_choice)
         return joins
 
 

@@ -95,7 +95,7 @@ class DatabaseServer(Server):
     def installed(self) -> Iterator[None]:
         """Pass each unit of work through `request`."""
         lost_at = property(lambda _store: self._lost_at.get(self._threads.process))
-        last_lost_at = property(lambda _store: self._last_lost_at[self._threads.process])
+        last_lost_at = property(lambda _store: self._last_loss(self._threads.process))
         with ExitStack() as stack:
             stack.enter_context(patch.object(Store, "last_lost_at", last_lost_at))
             stack.enter_context(patch.object(self._database, "run", self._run_unit))
@@ -103,6 +103,10 @@ class DatabaseServer(Server):
             stack.enter_context(patch.object(self._database, "_session", lambda: self._session))
             stack.enter_context(patch.object(Store, "lost_at", lost_at))
             yield
+
+    def _last_loss(self, process: Process) -> float:
+        is_lost = process in self._lost_at
+        return self._threads.clock.seconds if is_lost else self._last_lost_at[process]
 
     def _run_unit(self, work: Callable[[], Any], mode: Mode) -> Any:
         # A function runs within one step, so its own requests cannot wait for the end of an outage.
