@@ -67,8 +67,8 @@ class Duplicates:
         """Decide what to do with deliveries, and lease the calls that run here."""
         verdict = Verdict()
         left = self._filter_unfinished(calls, verdict)
-        wanted = [call.message.id for call in left if self._may_lease(call)]
-        leased = self.lease(self._without_renewable(wanted))
+        leasable = [call.message.id for call in left if self._may_lease(call)]
+        leased = self.lease(self._without_renewable(leasable))
         leased |= {call.message.id for call in left if call.place}
         verdict.elsewhere = [call for call in left if call.message.id not in leased]
         # Their outcome may have been committed just before the lease was acquired.
