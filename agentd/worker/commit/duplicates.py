@@ -62,6 +62,7 @@ class Duplicates:
         self._has_peers = has_peers
         self._worker = worker
         self._leased: set[CallId] = set()
+        self._began = control.clock.monotonic()
 
     def judge(self, calls: Sequence[ActiveCall]) -> Verdict:
         """Decide what to do with deliveries, and lease the calls that run here."""
@@ -83,9 +84,13 @@ class Duplicates:
         return call.place is None and not (call.message.resent and self._has_peers())
 
     def _without_renewable(self, ids: list[CallId]) -> list[CallId]:
-        """Just after an outage of the database, omit the calls whose leases may yet be renewed."""
+        """Just after an outage of the database, omit the calls whose leases may yet be renewed.
+
+        A new worker cannot know whether there was one just before its start.
+        """
         store = self._control.store
-        if not ids or self._control.clock.monotonic() - store.last_lost_at >= RENEWED_WITHIN:
+        connected_since = max(self._began, store.last_lost_at)
+        if not ids or self._control.clock.monotonic() - connected_since >= RENEWED_WITHIN:
             return ids
 
         owned = store.traffic.owners.of_others(self._worker, ids)

@@ -19,6 +19,7 @@ from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
 from tests.support import approvals
 from tests.support.flows import item, route
+from tests.support.scheduler_fixtures import HandClock
 from tests.support.stores import finished_commit, migrate, outgoing
 
 
@@ -60,16 +61,22 @@ def test_released_call_runs_on_another_worker(store: Store) -> None:
     assert other.judge([second]).run == [second]
 
 
-def test_an_expired_lease_is_respected_just_after_an_outage_of_the_database(store):
+@pytest.mark.parametrize("has_seen_the_outage", [True, False])
+def test_an_expired_lease_is_respected_just_after_an_outage_of_the_database(
+    store, has_seen_the_outage
+):
     store.traffic.owners.lease("w1", ["c1"], -1)
-    other = worker(store, "w2")
+    clock = HandClock()
+    other = Duplicates(SimpleNamespace(clock=clock, store=store), "w2")
     leased, bystander = keyed_call("c1"), keyed_call("c2")
+    if has_seen_the_outage:
+        clock.pass_(3600)
+        store._database.last_lost_at = clock.monotonic()
 
-    store._database.last_lost_at = SystemClock().monotonic()
     verdict = other.judge([leased, bystander])
     assert (verdict.run, verdict.elsewhere) == ([bystander], [leased])
 
-    store._database.last_lost_at -= RENEWED_WITHIN
+    clock.pass_(RENEWED_WITHIN)
     assert other.judge([leased]).run == [leased]
 
 
