@@ -184,7 +184,11 @@ class Interpreter:
         found = Expected(**{name: copy(value) for name, value in vars(self._expected).items()})
         for collector in self._open():
             found.may_wait.add(collector.node.name)
-            if collector.state == "open" and collector.messages():
+            if (
+                collector.state == "open"
+                and collector.messages()
+                and not self._is_skipped(collector)
+            ):
                 found.must_wait.add(collector.node.name)
         return found
 
@@ -642,12 +646,16 @@ class Interpreter:
         if join.state == "open":
             self._end_wait(join)
 
+    def _is_skipped(self, join: Collector) -> bool:
+        """Return whether a join has lost a value that each of its calls needs."""
+        stops = () if join.plug or not join.scope else self._stops[join.node.name, join.scope]
+        return any(stop.is_loss and not stop.place for stop in stops)
+
     def _pair_by_fork(self, join: Collector, fork: Step) -> None:
         node, arrived = join.node, join.arrived
         stops = self._stops[node.name, fork]
-        is_skipped = any(stop.is_loss and not stop.place for stop in stops)
         lacks_argument = set(node.parameters) - set(node.optional) - arrived.keys()
-        if is_skipped or (lacks_argument and (stops or not join.has_lost_value)):
+        if self._is_skipped(join) or (lacks_argument and (stops or not join.has_lost_value)):
             return
 
         pairs = pair(node, fork, arrived, stops)

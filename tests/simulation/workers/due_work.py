@@ -75,6 +75,12 @@ def _follows_backoff(trial: Trial, attempt: Attempt, earlier: Sequence[Attempt])
     retried = [own for own in earlier if not own.succeeded and "retry" in nodes[own.socket].keys]
     if any(own.call == attempt.call for own in retried):
         return True
+
+    # The ledger has an attempt that a timeout has interrupted as a success.
+    is_repeated = any(own.call == attempt.call for own in earlier)
+    if is_repeated and {"timeout", "retry"} <= nodes[attempt.socket].keys.keys():
+        return True
+
     socket, kind, *_ = attempt.failure or ("", "")
     sockets = {own.socket for own in retried if own.run == attempt.run}
     return kind == "interrupted" and trial.name_of(socket) in sockets
