@@ -114,7 +114,7 @@ def test_a_resumed_stream_that_counts_only_new_values_is_noticed(monkeypatch):
 
     def count_new_values(taken, progress):
         found = step(taken, progress)
-        return found._replace(sent=taken.stream.sent + len(found.yielded.outgoing))
+        return found._replace(sent=taken.stream.sent + sum(map(len, found.yielded.outgoing)))
 
     monkeypatch.setattr(streams._Taken, "step", count_new_values)
     assert is_noticed("after retry: number of outputs", "flows", (39,))

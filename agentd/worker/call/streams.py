@@ -227,8 +227,8 @@ class StreamPlugs:
 
     def messages(
         self, values: Sequence[CallOutput], start: int, choices: Choices = frozendict()
-    ) -> list[Outgoing]:
-        """Return the messages for values from a position on; `choices` are those before it."""
+    ) -> list[list[Outgoing]]:
+        """Return the messages of each value from a position on; `choices` are those before it."""
         sent = []
         for position, value in enumerate(values, start):
             of_value = [
@@ -241,7 +241,7 @@ class StreamPlugs:
                 chosen = queues_of(of_value)
                 messages = self._pairs.with_tickets(messages, chosen, choices)
                 choices = with_choice(choices, chosen)
-            sent += messages
+            sent.append(messages)
         return sent
 
     def end(self, progress: Progress) -> list[Outgoing]:

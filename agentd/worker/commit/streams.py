@@ -9,6 +9,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from itertools import chain
 from queue import Empty, SimpleQueue
 from typing import NamedTuple
 
@@ -103,13 +104,13 @@ class _Taken(NamedTuple):
             if is_fresh:
                 fresh.append(value.output)
             elif value.position >= self.stream.counted:
-                sent += len(self.plugs.messages([value.output], value.position))
+                sent += len(self.plugs.messages([value.output], value.position)[0])
 
         outgoing = self.plugs.messages(fresh, start, choices)
         is_recorded = self.call.route.processor.spec.track == "all"
         checksum = progress.passed.checksum
         yielded = Yielded(self.call.message.id, start, fresh, outgoing, is_recorded, checksum)
-        return _Step(progress, yielded, sent + len(outgoing))
+        return _Step(progress, yielded, sent + sum(map(len, outgoing)))
 
 
 class _Step(NamedTuple):
@@ -156,7 +157,8 @@ def commit_values(
             queues = plugs.paced_queues() if step.yielded.values else ()
             credit = Credit(stream, portions, queues, call.route.socket.name)
 
-        done.streams.append(StreamOutputs(call, [*repeats, *step.yielded.outgoing], credit))
+        outgoing = list(chain(repeats, *step.yielded.outgoing))
+        done.streams.append(StreamOutputs(call, outgoing, credit))
     return done
 
 

@@ -153,7 +153,8 @@ class Yielded(Struct):
     start: int
     """The position of the first value."""
     values: Sequence[Value]
-    outgoing: Sequence[Outgoing]
+    outgoing: Sequence[Sequence[Outgoing]]
+    """The messages of each value."""
     record: bool = True
     """False if `track` excludes the values: only their number and their outbox are stored."""
     checksum: bytes = b""

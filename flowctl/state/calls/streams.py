@@ -74,6 +74,7 @@ class Streams(Repository):
         rows = []
         begin()
         forget(database, sent)
+        messages = _messages_to_store(database, batch)
 
         for part in batch:
             # Each part has at least one value.
@@ -99,7 +100,7 @@ class Streams(Repository):
             ]
 
         insert_new(database, "stream_value", _COLUMNS, rows)
-        put(database, [(part.call_id, message) for part in batch for message in part.outgoing])
+        put(database, messages)
 
     @reading
     def page(self, ids: Sequence[CallId], start: int) -> tuple[list[Value], bool]:
@@ -118,6 +119,27 @@ class Streams(Repository):
         rows = select(self.database, [row.body, row.content_type], *where, order=order)
         values = [Value(body, content_type) for body, content_type in rows if content_type]
         return values, bool(values) and (len(rows) < len(sizes) or len(rows) == _PAGE)
+
+
+def _messages_to_store(database: Database, batch: Sequence[Yielded]) -> list[tuple[str, Outgoing]]:
+    """Return the messages with their owners, without the timers that an earlier try has stored.
+
+    If the answer to that try was lost, these may have fired meanwhile.
+    """
+    with_delays = [
+        (part.call_id,)
+        for part in batch
+        if any(message.delay for messages in part.outgoing for message in messages)
+    ]
+    last: dict[str, int] = dict(look_up(database, _LAST, with_delays))
+
+    return [
+        (part.call_id, message)
+        for part in batch
+        for position, messages in enumerate(part.outgoing, part.start)
+        for message in messages
+        if not message.delay or position > last.get(part.call_id, -1)
+    ]
 
 
 def shorten(database: Database, ids: Sequence[str]) -> bool:
