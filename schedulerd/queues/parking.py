@@ -61,7 +61,7 @@ class Parking:
         self._searches = 0
         """The searches since the networks have changed, after the first."""
 
-    def run(self, model: CachedFlows) -> int:
+    def run(self, model: CachedFlows, *, spares_expired: bool = False) -> int:
         """Park and return what is due; return the number of these messages."""
         control = self._control
         now = control.clock.monotonic()
@@ -76,7 +76,8 @@ class Parking:
         found_before = control.clock.monotonic() - COMMAND_PAUSE
         left = [name for name in self.left if self._found_at[name] <= found_before]
         filling = self._former if self.has_older_daemons else ()
-        names = sorted({*_for_expired(model), *filling, *left})
+        expired = () if spares_expired else _for_expired(model)
+        names = sorted({*expired, *filling, *left})
         count = parking.park_from_broker(control, names) if names else 0
         self._end_delayed(left)
 

@@ -30,6 +30,8 @@ INTERVAL = 1.0
 """Least seconds between runs."""
 CANCELLED_AFTER = 2.0
 """Seconds within which workers end the cancelled calls that they have received."""
+RECORDED_WITHIN = 3.0
+"""Seconds after an outage of the database within which workers have recorded their calls."""
 REREAD_AFTER = 300.0
 """Seconds after which a queue is read again although no change was noticed."""
 JOINS_INTERVAL = 60.0
@@ -64,14 +66,24 @@ class UnrunCalls:
         is_changed = model.revision != self._revision
         self._cancelled_calls.end_due(model, self._parking.left, is_changed=is_changed)
         self._join_timeouts.end_due(model)
-        self._expiring_messages.end_due(model)
+        spares_expired = self._is_just_after_outage()
+        if not spares_expired:
+            self._expiring_messages.end_due(model)
         if self._revision < 0:
             stored = self._control.store.traffic.unrun_calls
             for canvas in stored.stalled_canvases():
                 stored.end_stalled(canvas)
         self._interrupted_calls.end_due(model)
         self._revision = model.revision
-        return self._parking.run(model)
+        return self._parking.run(model, spares_expired=spares_expired)
+
+    def _is_just_after_outage(self) -> bool:
+        """Return whether an expired message may be that of a call whose outcome is about to come.
+
+        A worker that has lost the broker too has returned its messages, which then age.
+        """
+        control = self._control
+        return control.clock.monotonic() - control.store.last_lost_at < RECORDED_WITHIN
 
     def rest(self) -> float:
         """Return the seconds until the next `run`, unless a deadline or a change comes first."""

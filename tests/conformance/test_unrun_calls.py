@@ -144,6 +144,23 @@ def test_an_expired_message_fails_once_and_again_after_a_retry(control: Control)
     assert end_of(control, pending.ids[0]) == ("failed", "expired")
 
 
+def test_just_after_an_outage_a_worker_may_first_record_a_call_whose_message_has_expired(control):
+    set_up(control, network(ttl=60))
+    for call_id in ("ran", "waited"):
+        expire(control, WORK, stores.message(call_id))
+    leader = scheduler(control)
+
+    control.store._database.last_lost_at = control.clock.monotonic() + 3600
+    leader.run()
+    assert control.store.traffic.calls.find(["ran", "waited"]) == []
+
+    control.store.traffic.recorder.commit([stores.finished_commit("ran")])
+    control.store._database.last_lost_at = control.clock.monotonic() - unrun_calls.RECORDED_WITHIN
+    leader.run()
+    assert end_of(control, "ran") == ("finished", "")
+    assert end_of(control, "waited") == ("failed", "expired")
+
+
 def test_a_gather_continues_without_an_expired_value(control: Control) -> None:
     set_up(control, network(SCATTER, GATHER, ttl=60))
     expire(control, SCATTERED, value(1, "a.split-b.work"))
