@@ -256,11 +256,18 @@ class Flow:
     def order_of(self, plug: Plug) -> str:
         """Return a text that sorts the plugs from one socket as their names in the recipe do."""
         source, target = self.nodes[plug.source], self.nodes[plug.target]
-        if plug.route and source.kind in ("chooser", "generator"):
-            return f"{source.name}-{target.name}-{plug.route}"
-        if "wait" in target.keys:
-            return f"{target.name}-{plug.argument}"
-        return f"{source.socket}-{target.socket}.{plug.argument}"
+        return self.name_of(plug) or f"{source.socket}-{target.socket}.{plug.argument}"
+
+    def name_of(self, plug: Plug) -> str:
+        """Return the name that a plug needs, if any.
+
+        Its beginning orders the values of `wait: all`, and a function chooses it by its end.
+        """
+        is_chosen = plug.route and self.nodes[plug.source].kind in ("chooser", "generator")
+        route = f"-{plug.route}" if is_chosen else ""
+        if "wait" in self.nodes[plug.target].keys:
+            return f"{plug.target}-{plug.argument}{route}"
+        return f"{plug.source}-{plug.target}{route}" if is_chosen else ""
 
     def is_link(self, plug: Plug) -> bool:
         """Return whether a plug connects two running networks."""

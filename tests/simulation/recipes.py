@@ -222,13 +222,11 @@ def _plug(flow: Flow, plug: Plug, network: str, layout: Layout) -> Document:
     found = {"from": address(source, "complete"), "to": address(plug.target, "start")}
     if plug.on != "result":
         found["on"] = plug.on
-    if "wait" in flow.nodes[plug.target].keys:
-        found["name"] = f"{prefix}{plug.target}-{plug.argument}"
-    elif plug.argument:
+    if name := flow.name_of(plug):
+        found["name"] = f"{prefix}{name}"
+    if plug.argument and "wait" not in flow.nodes[plug.target].keys:
         found["argument"] = plug.argument
-    if flow.nodes[plug.source].kind in ("chooser", "generator") and plug.route:
-        found["name"] = f"{prefix}{plug.source}-{plug.target}-{plug.route}"
-    elif plug.route:
+    if plug.route and flow.nodes[plug.source].kind not in ("chooser", "generator"):
         found["route"] = plug.route
     if plug.gather:
         found["gather"] = address(plug.gather, "start")

@@ -192,6 +192,7 @@ TESTED = (
             71757377,
             71757436,
             27926415,
+            55038671,
         ),
     ),
     Seeds("inner-failures", SERIES["choices"], (), (76596281,)),
