@@ -299,17 +299,17 @@ class Triage:
 
 
 def _has_twin(delivery: Delivery, *held: Mapping[Key, ActiveCall]) -> bool:
-    """Return whether a repeated delivery meets the attempt before or after it, still unfinished.
+    """Return whether a repeated delivery meets the attempt before or after it in this worker.
 
     If a worker dies between a claim and its acknowledgement, the message returns, and so does the
-    claim, as the next attempt. Their lease keeps only other workers from running both.
+    claim, as the next attempt. Their lease keeps only other workers from running both. An
+    attempt that has ended counts too, because its outcome may not be on record yet.
     """
     if not (delivery.redelivered or delivery.message.again):
         return False
 
     call_id, attempt = key_of(delivery.message)
-    twins = (calls.get((call_id, attempt + step)) for calls in held for step in (-1, 1))
-    return any(twin and twin.state is not CallState.ENDED for twin in twins)
+    return any((call_id, attempt + step) in calls for calls in held for step in (-1, 1))
 
 
 def _is_second_send(held: ActiveCall, message: Message) -> bool:

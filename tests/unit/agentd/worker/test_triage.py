@@ -131,11 +131,12 @@ def test_a_returned_claim_and_its_redelivered_message_do_not_both_run() -> None:
         assert [call.message for call in found.rivals] == [second.message]
 
 
-def test_a_repeated_retry_runs_if_the_attempt_before_has_ended() -> None:
+def test_a_returned_claim_waits_until_the_outcome_of_its_message_is_recorded() -> None:
     held = item(route())
     held.state = CallState.ENDED
     found = intake().sort([delivery(9, call_id="c1", attempt=2, again=True)], {("c1", 1): held})
-    assert (list(found.calls), found.rivals) == ([("c1", 2)], [])
+    assert not found.calls
+    assert [call.message.attempt for call in found.rivals] == [2]
 
 
 def test_malformed_message_is_rejected_with_a_stable_id() -> None:
