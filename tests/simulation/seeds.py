@@ -246,6 +246,7 @@ TESTED = (
             68287843,
         ),
     ),
+    Seeds("returned-claims", SERIES["combined-disturbed-workers"], (), (95527000,)),
     Seeds("purged-keys", SERIES["combined-disturbed-workers"], (), (95412656, 16963296)),
     Seeds("cancelled-keys", SERIES["restarts"], (), (95412590, 95412614, 16962989, 91513211)),
     Seeds(
