@@ -53,14 +53,16 @@ class RecordLaws:
         if call.status is CallStatus.CANCELLED or node.diverges:
             return
         yield "attempt", call.attempt == last.number
-        has_lost_attempt = any(lost.call == call.id for lost in self._trial.ledger.lost())
-        yield "first attempt", first.number == 1 or call.replays or has_lost_attempt
+        lost = [own for own in self._trial.ledger.lost() if own.call == call.id]
+        yield "first attempt", first.number == 1 or call.replays or lost
         yield "worker", call.worker and call.agent
         yield "version", call.version
-        slack = self._trial.slack
-        began = called_at(last, self._trial.ledger.read()) if last.batch > 1 else last.start
-        yield "start", call.started_at and abs(call.started_at.timestamp() - began) < slack
-        yield "end", call.finished_at and call.finished_at.timestamp() > last.end - slack
+
+        # A worker that has only looked dead may still be the first to record the call.
+        recorded = [last, *lost] if call.id in self._trial.looked_dead else [last]
+        yield "start", any(self._has_start_of(call, own) for own in recorded)
+        earliest_end = min(own.end for own in recorded) - self._trial.slack
+        yield "end", call.finished_at and call.finished_at.timestamp() > earliest_end
         yield "duration", call.duration is not None
         if node.kind in ("task", "generator", "listing", "chooser") and "wait" not in node.keys:
             yield "input", self._records.inputs.get(call.id) == last.input or node.cleans_up
@@ -76,6 +78,11 @@ class RecordLaws:
         if node.kind == "task":
             yield "result", self._records.results.get(call.id) == last.outputs[0]
             yield "size", node.padding < call.size < node.padding + 1000
+
+    def _has_start_of(self, call: Call, attempt: Attempt) -> bool:
+        trial = self._trial
+        began = called_at(attempt, trial.ledger.read()) if attempt.batch > 1 else attempt.start
+        return bool(call.started_at and abs(call.started_at.timestamp() - began) < trial.slack)
 
     def _of_any(self, call: Call) -> Claims:
         node = self._records.nodes.get(call.id)
