@@ -105,7 +105,11 @@ def _directly_unseen(flow: Flow, node: Node) -> Iterator[Node]:
             yield from (source, *steps_of(flow, source))
         yield from filter(_runs_no_function, (source, *steps_of(flow, source)))
     for caller in callers_of(flow, node):
-        yield from filter(_runs_no_function, (caller, *steps_of(flow, caller)))
+        steps = steps_of(flow, caller)
+        yield from filter(_runs_no_function, (caller, *steps))
+        # After a crash, such a step can fail although its function has not run.
+        if flow.cluster and flow.cluster.crashes:
+            yield from (step for step in steps if "at_most_once" in step.keys)
 
 
 def _runs_no_function(node: Node) -> bool:
