@@ -31,8 +31,12 @@ class MessageLaws:
     def violations(self) -> Iterator[Violation]:
         for message in self._published:
             yield from unmet("message", _short(message), self._of_any(message))
+
+        # An absence starts the call of an empty gather; only a retry with an input has a value.
+        absences = {own.id for own in self._published if own.content_type == ABSENT}
         for message in self._messages.values():
-            if node := self._records.nodes.get(message.id):
+            is_retry = message.id in absences and message.attempt > 1
+            if not is_retry and (node := self._records.nodes.get(message.id)):
                 yield from unmet("message", _short(message), self._of_first(message, node))
 
     def _of_any(self, message: Message) -> Claims:
