@@ -193,6 +193,7 @@ TESTED = (
             71757436,
             27926415,
             55038671,
+            30005087,
         ),
     ),
     Seeds("inner-failures", SERIES["choices"], (), (76596281,)),

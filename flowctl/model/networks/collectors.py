@@ -126,14 +126,17 @@ class Collectors(Struct, frozen=True):
         reached_gathers = {closed[queue] for queue in queues if queue in closed}
         return reached_gathers | {join.name for join in joins if join.socket in passed}
 
-    def around(self, socket: str, queue: QueueName) -> list[Collector]:
+    def around(
+        self, socket: str, queue: QueueName, *, sources: Collection[str] | None = None
+    ) -> list[Collector]:
         """Return the collectors whose generator or fork is before a socket with this queue.
 
-        The outermost is first.
+        The outermost is first. With `sources`, only these sockets count as generators and forks.
         """
         started: set[str] = set()
         for source, ways in self.ways.items():
-            if source != socket and socket in _below(self.ways, source):
+            is_passed = source != socket and (sources is None or source in sources)
+            if is_passed and socket in _below(self.ways, source):
                 gathers = [
                     collector
                     for collector in self.by_name.values()

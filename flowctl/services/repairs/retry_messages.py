@@ -24,7 +24,7 @@ from flowctl.state.calls.retried_calls import Resend
 lazy from flowctl.services.calls import schedules
 lazy from flowctl.services.networks import newest_code
 lazy from flowctl.services.queues import dead_letters, queues
-lazy from flowctl.services.repairs import repeating, replaced_inputs, retry_checks
+lazy from flowctl.services.repairs import passed_forks, repeating, replaced_inputs, retry_checks
 
 
 class RetryMessages:
@@ -93,9 +93,12 @@ class RetryMessages:
 
     def _from_records(self, socket: Socket, calls: Sequence[Call]) -> list[Resend]:
         retry_checks.refuse_needing_letter(self._control, calls)
-        around = repeating.collectors_around(self._control, socket)
+        late = passed_forks.late_collectors(self._control, socket, calls)
         built = list(self._recorded_messages(socket, calls))
-        messages = [repeating.with_late_tickets(message, around) for message, _ in built]
+        messages = [
+            repeating.with_late_tickets(message, late[call.id])
+            for call, (message, _) in zip(calls, built, strict=True)
+        ]
         outgoing = repeating.checked(self._control, socket, messages)
         return [
             Resend(call, sent, restarts_canvas=restarts_canvas)

@@ -34,10 +34,16 @@ ERROR_PLUG = """
   - {from: tasks.step, to: tasks.combine, argument: a}
   - {from: tasks.substitute, to: tasks.combine, argument: b}
 """
+UNUSED_FORK = f"""{ERROR_PLUG}\
+  - gate.is_small -> tasks.step
+  - gate.is_small -> tasks.substitute
+"""
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("plugs", "result"), [(LOOP, [3, 3]), (ERROR_PLUG, [1, 11])])
+@pytest.mark.parametrize(
+    ("plugs", "result"), [(LOOP, [3, 3]), (ERROR_PLUG, [1, 11]), (UNUSED_FORK, [1, 11])]
+)
 def test_the_join_runs_after_the_retry(tmp_path, plugs, result):
     repaired = tmp_path / "repaired"
     (tmp_path / "joined_steps.py").write_text(CODE.format(repaired=repaired))
