@@ -78,9 +78,10 @@ class UnrunCalls:
         return self._parking.run(model, spares_expired=spares_expired)
 
     def _is_just_after_outage(self) -> bool:
-        """Return whether an expired message may be that of a call whose outcome is about to come.
+        """Return whether the database has just come back, so that outcomes may be unrecorded.
 
-        A worker that has lost the broker too has returned its messages, which then age.
+        If a worker has lost the broker too, the message of a call that it has run is back in its
+        queue, and can expire there.
         """
         control = self._control
         return control.clock.monotonic() - control.store.last_lost_at < RECORDED_WITHIN

@@ -18,11 +18,14 @@ lazy from flowctl.services.networks import renamed_queues
 def late_collectors(
     control: Control, socket: Socket, calls: Sequence[Call]
 ) -> dict[CallId, list[Collector]]:
-    """Return for each call of a socket the collectors that have continued without it."""
+    """Return for each call of a socket the collectors at which its retry ends as late.
+
+    If the records do not show the way of a call, it counts as having passed every fork before it.
+    """
     collectors = control.store.traffic.unrun_calls.collectors(socket.network)
     around = collectors.around(socket.name, socket.queue)
     late = {call.id: around for call in calls}
-    if all(collector.generator for collector in around):
+    if all(collector.generator for collector in around):  # no join is among them
         return late
 
     @cache  # many calls have taken the same way
@@ -45,6 +48,7 @@ def _passed_sockets(
     passed: dict[CallId, set[str]] = {call.id: set() for call in calls}
     complete = {}
 
+    # All calls go back one step at a time, so that each step takes one query.
     reached = {call.id: call for call in calls}
     while reached:
         names = renamed_queues.present_sockets(control, list(reached.values()))
@@ -60,8 +64,8 @@ def _passed_sockets(
             elif not earlier.replays:  # a replay starts with late tickets
                 complete[call_id] = passed[call_id]
 
-        found = control.store.traffic.calls.find(sorted(set(parent_ids.values())))
-        parents = {parent.id: parent for parent in found}
+        distinct_ids = sorted(set(parent_ids.values()))
+        parents = {parent.id: parent for parent in control.store.traffic.calls.find(distinct_ids)}
         reached = {id_: parents[own] for id_, own in parent_ids.items() if own in parents}
     return complete
 
